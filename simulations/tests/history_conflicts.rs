@@ -265,7 +265,8 @@ fn restarted_node_serves_no_request_with_the_rules_on_its_disk() {
 fn removal_that_would_cost_the_majority_is_refused_at_once_after_a_crash() {
     story(3, async |fleet| {
         let remove = |node: &str| {
-            client::change_voters(&VoterQuery { add: None, remove: node.parse().ok() }).without_waiting()
+            client::change_voters(&VoterQuery { remove: node.parse().ok(), ..VoterQuery::default() })
+                .without_waiting()
         };
         machine(fleet, "us-1").crash();
         for voter in ["eu-1", "ie-1"] {

@@ -80,7 +80,7 @@ class BaseFleet(contextlib.ExitStack, Generic[AnyNode]):
         self.until_connected()
 
     def start_history(self, all_vote: bool = True) -> None:
-        """Starts all nodes, and creates a history with `root_key`. The first node leads."""
+        """Starts all nodes, and creates a history with `root_key`. The first node leads, and selects no voters."""
         first, *others = self
         self.launch()
         first.admin("history", "init", self.documents, "--key", self.root_key)
@@ -90,6 +90,8 @@ class BaseFleet(contextlib.ExitStack, Generic[AnyNode]):
         if all_vote:
             for node in others:
                 first.add_voter(node)
+        elif len(others) > 1:
+            first.add_voter(first)
 
     def until_connected(self) -> None:
         for node in self:

@@ -55,8 +55,11 @@ class Node(Process):
         return len(re.findall(r"alive +usable", self.admin("status")))
 
     def add_voter(self, node: "Node") -> None:
+        """Chooses a voter. The leader then selects no others."""
+
         def votes() -> bool:
-            if node.name not in self.get_json("/v1/history")["voters"]:
+            history = self.get_json("/v1/history")
+            if node.name not in history["voters"] or history.get("automatic_voters"):
                 self.admin("voter", "add", node.name)
             return True
 

@@ -26,7 +26,12 @@ impl Fleet {
     /// other nodes get them from there.
     pub(super) async fn begin_history(&self) -> io::Result<()> {
         let Some(founder) = self.plan.voters().next() else { return Ok(()) };
-        self.found(&founder).await
+        self.found(&founder).await?;
+        // Otherwise, the leader would select voters while the other nodes start.
+        if self.machines().count() >= 3 {
+            self.add_voter(&founder, &founder).await?;
+        }
+        Ok(())
     }
 
     /// Starts a node that is down with the planned documents in its directory, and begins a history there.
@@ -61,14 +66,16 @@ impl Fleet {
     pub async fn add_voters(&self) -> io::Result<()> {
         let voters: Vec<_> = self.plan.voters().collect();
         for voter in voters.iter().skip(1) {
-            let add = Some(voter.parse().map_err(io::Error::other)?);
-            self.call(
-                &voters[0],
-                &client::change_voters(&VoterQuery { add, remove: None }).without_waiting(),
-            )
-            .await?;
+            self.add_voter(&voters[0], voter).await?;
         }
         Ok(())
+    }
+
+    /// Chooses a voter through a node, as `graticule voter add` does.
+    pub(crate) async fn add_voter(&self, node: &str, voter: &str) -> io::Result<()> {
+        let query =
+            VoterQuery { add: Some(voter.parse().map_err(io::Error::other)?), ..VoterQuery::default() };
+        self.call(node, &client::change_voters(&query).without_waiting()).await.map(drop)
     }
 
     /// Publishes another text of a tenant's document through a node, on all nodes at once.

@@ -11,7 +11,6 @@ use std::{io, thread};
 
 use graticule_geo::Country;
 use graticule_node_api::client;
-use graticule_node_api::history::VoterQuery;
 use graticule_node_policy::policy::ClientCountry;
 use graticule_node_runtime::task;
 use http_body_util::Full;
@@ -167,13 +166,7 @@ impl Stage {
         fleet.wait_until_connected(START_TIME_MAX).await?;
         fleet.wait_until_agreed(START_TIME_MAX).await?;
         for voter in self.voters.iter().skip(1) {
-            let add = Some(voter.parse().map_err(io::Error::other)?);
-            fleet
-                .call(
-                    &self.voters[0],
-                    &client::change_voters(&VoterQuery { add, remove: None }).without_waiting(),
-                )
-                .await?;
+            fleet.add_voter(&self.voters[0], voter).await?;
         }
         sleep(run::SETTLING).await;
         for dead in &self.voters[self.setting.voters.len()..] {

@@ -35,7 +35,7 @@ impl FleetWithHistory {
         self
     }
 
-    /// Starts a fleet and begins its history. The first node is the only voter.
+    /// Starts a fleet and begins its history. The first node is the only voter, and the leader selects no others.
     pub async fn start(plan: Plan) -> Self {
         Self::prepare(Fleet::prepare(plan).await).await.start_nodes().await
     }
@@ -59,6 +59,9 @@ impl FleetWithHistory {
         }
         self.fleet.until_connected().await;
         self.found().await;
+        if let [first, _, _, ..] = &self.fleet.nodes[..] {
+            self.run(&first.name, &["voter", "add", &first.name]).await.succeeded();
+        }
         self
     }
 

@@ -1,4 +1,4 @@
-//! Voters replace themselves, with real processes: an instance refresh, a hand-over, and a lost disk.
+//! Voters select and replace themselves, with real processes: an instance refresh, a hand-over, and a lost disk.
 
 use std::fs;
 use std::time::Duration;
@@ -48,6 +48,27 @@ fn drain_of_the_only_voter_names_the_majority_and_hands_over() {
         let drained = run(&["drain", "--json"]).await;
         assert!(drained.stdout.contains(warning) && drained.stderr.contains(warning), "{drained:?}");
         published.fleet.node_mut("eu-central-1").until_ended(SOON).await;
+        until_voters(&published, &["us-east-1"]).await;
+        publish(&published, "us-east-1", 1).await;
+    });
+}
+
+#[test]
+#[ignore = "takes more than 20 s; run .ci/suite timing"]
+fn three_nodes_become_voters_and_the_last_one_keeps_the_majority() {
+    run_test(LIMIT, async {
+        let plan = Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]);
+        let mut published = FleetWithHistory::start(plan.tenant("acme", RULES)).await;
+        let status =
+            published.run("us-east-1", &["status", "--fail-on-problems", "notice"]).await.ended_with(1);
+        assert!(status.stdout.contains("cannot lose one machine"), "{status:?}");
+        published.run("us-east-1", &["voter", "auto"]).await.succeeded();
+        until_voters(&published, &["ap-southeast-1", "eu-central-1", "us-east-1"]).await;
+        for name in ["eu-central-1", "ap-southeast-1"] {
+            let node = published.fleet.node_mut(name);
+            node.signal("TERM");
+            node.until_ended(SOON).await;
+        }
         until_voters(&published, &["us-east-1"]).await;
         publish(&published, "us-east-1", 1).await;
     });

@@ -64,7 +64,7 @@ class ControllerCase(Case):
 
 @contextlib.contextmanager
 def sites(directory, regions, flags, node_settings=""):
-    """Starts a fleet with a history, whose only voter is the first node."""
+    """Starts a fleet with a history, which the first node begins."""
     keys = {name: new_signer(directory / name) for name in ("root", "signer")}
     tokens = [token("operator", 'role = "operator"'), *(token(name, f'role = "tenants", owner = "{name}"') for name in regions)]
     settings = f'history.root = ["{keys["root"]}"]\nadmin.signing_key = "../signer"\nadmin.tokens = [{", ".join(tokens)}]'

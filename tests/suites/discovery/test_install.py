@@ -35,7 +35,8 @@ class Install(Guided):
         self.follow("kubernetes.md", "Install the ingress controller")
         self.assertEqual(len(self.listeners(FIRST)), 3)
         self.until_served(FIRST)
-        self.assertEqual(json.loads(self.admin("voter", "list", "--json")), [f"{NAME}-{number}" for number in range(3)])
+        pods = [f"{NAME}-{number}" for number in range(3)]
+        eventually("all pods vote", lambda: json.loads(self.admin("voter", "list", "--json")) == pods)
         address = "-o=jsonpath={.status.loadBalancer.ingress[0].ip}"
         eventually("the status has the address", lambda: kubectl("get", "ingress", "shop", address) == LOAD_BALANCER)
         rules = kubectl("auth", "can-i", "--list", f"--as=system:serviceaccount:{FIRST}:{NAME}", "-n", FIRST)

@@ -71,6 +71,7 @@ class Machines(Case):
         cloud.launch()
         cloud.until_ready()
         cloud.leader()
+        cloud.command("voter", "auto")
         self.name_server.add(AUTOMATIC, self.germany.address)
         cloud.sign_up("acme", residency=GERMANY, match=[{"host": AUTOMATIC}])
         self.serial = self.pebble.until_served(cloud, AUTOMATIC)

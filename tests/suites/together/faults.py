@@ -57,7 +57,7 @@ async def until_ready(node):
 
 
 async def replace_machines(fleet: Fleet, fault: Fault, journal: Journal) -> None:
-    """Stops the nodes in order, and starts others without their disks. No command moves a vote."""
+    """Stops the nodes in order, and starts others without their disks. No command moves a vote or forgets a node."""
     nodes = [fleet.by_region[region] for region in fault.regions]
     old_name = nodes[0].name
     await asyncio.gather(*(asyncio.to_thread(node.stop) for node in nodes))
@@ -78,7 +78,9 @@ async def replace_machines(fleet: Fleet, fault: Fault, journal: Journal) -> None
     await asyncio.to_thread(eventually, "the new nodes vote", lambda: set(nodes[0].get_json("/v1/history")["voters"]) == names)
     if fault.kind == "replacement":
         other = next(node for node in fleet if node not in nodes)
-        await asyncio.to_thread(other.admin, "forget", old_name)
+        await asyncio.to_thread(
+            eventually, "the old node is forgotten", lambda: all(member["name"] != old_name for member in other.get_json("/v1/nodes"))
+        )
 
 
 async def fail_until_spilled(node: Node, journal: Journal) -> None:
