@@ -78,9 +78,7 @@ async def replace_machines(fleet: Fleet, fault: Fault, journal: Journal) -> None
     await asyncio.to_thread(eventually, "the new nodes vote", lambda: set(nodes[0].get_json("/v1/history")["voters"]) == names)
     if fault.kind == "replacement":
         other = next(node for node in fleet if node not in nodes)
-        await asyncio.to_thread(
-            eventually, "the old node is forgotten", lambda: all(member["name"] != old_name for member in other.get_json("/v1/nodes"))
-        )
+        await asyncio.to_thread(eventually, "the old node is forgotten", lambda: f'"{old_name}"' not in other.get("/v1/nodes"))
 
 
 async def fail_until_spilled(node: Node, journal: Journal) -> None:
