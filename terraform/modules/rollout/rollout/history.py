@@ -91,7 +91,7 @@ def check_selected(nodes: list[Node], names: set[str]) -> None:
     if not state["automatic_voters"]:
         print(f"warning: an operator has chosen the voters {', '.join(sorted(current))}; to end that, run graticule voter auto")
     elif current - names or len(current) < 3 <= len(nodes) or any(node.name in state["silent_voters"] for node in nodes):
-        raise RolloutError(f"the leader has not finished selecting voters, and has {', '.join(sorted(current))}; see graticule status")
+        raise RolloutError(f"the leader has not finished selecting voters ({', '.join(sorted(current))}); see graticule status")
 
 
 def select_voters(regions: dict[str, str], current: Collection[str]) -> set[str]:
