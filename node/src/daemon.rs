@@ -67,13 +67,14 @@ fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), 
     let configured: Vec<_> = [config.ingress.http, config.admin.listen]
         .into_iter()
         .chain(https)
+        .chain(config.admin.tenant_api)
         .chain(config.ingress.named_addresses())
         .chain(config.ingress.tcp.iter().copied())
         .collect();
     sockets.unused(&configured).map_or(Ok(()), |address| {
         Err(Failure::Failed(format!(
-            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.listeners, ingress.tcp and admin.listen; \
-             correct ListenStream= in the socket unit"
+            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.listeners, ingress.tcp, admin.listen \
+             and admin.tenant_api; correct ListenStream= in the socket unit"
         )))
     })
 }
@@ -181,11 +182,11 @@ async fn reload_on_signal(
 ) {
     loop {
         tokio::select! {
-            () = settings.due() => settings.reload_if_changed(&node.shared().reloads),
+            () = settings.due() => settings.reload_if_changed(node),
             _ = hangup.recv() => {
                 tracing::info!("SIGHUP: looking for changed files");
                 supervise::tell(supervisor, SupervisorNotification::Reloading);
-                settings.reload_if_changed(&node.shared().reloads);
+                settings.reload(node);
                 node.reload().await;
                 supervise::tell(supervisor, SupervisorNotification::Ready);
             }

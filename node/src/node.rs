@@ -1,13 +1,13 @@
 //! Assembles a node from its parts, and starts and stops it.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
-use graticule_node_admin::StartLog;
+use graticule_node_admin::{AdminState, StartLog};
 use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_data::DataDirectory;
@@ -70,6 +70,8 @@ pub struct Node {
     endpoint_guard: Option<EndpointGuard>,
     control: Vec<Task>,
     workers: Vec<Worker>,
+    /// The tasks of the control runtime own it.
+    admin: Weak<AdminState>,
     /// Stopped last, because workers write their remaining entries when they stop.
     access_log: Option<AccessLog>,
     /// Stopped after the workers, for the same reason.
@@ -178,6 +180,25 @@ impl Node {
         for is_done in pending.into_iter().flatten() {
             let _ = is_done.await;
         }
+    }
+
+    /// Applies the access log and the tokens of a changed configuration, or nothing if the log cannot be opened.
+    /// `awaiting_restart` names its other changes.
+    pub(crate) fn reconfigure(
+        &self,
+        config: &NodeConfig,
+        awaiting_restart: Vec<String>,
+    ) -> Result<(), StartError> {
+        if let Some(log) = &self.access_log {
+            log.set_path(config.access_log.as_deref())
+                .map_err(|error| StartError::access_log(config, error))?;
+        }
+        if let Some(admin) = self.admin.upgrade() {
+            admin.reconfigure(config, awaiting_restart);
+        }
+        // Announces whether the node has tokens.
+        self.shared.republish();
+        Ok(())
     }
 
     /// Waits until the node stops accepting connections and requests.

@@ -1,5 +1,6 @@
 //! Authorizes callers of the admin API by token and role, and limits the rate of all calls together.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,25 +19,32 @@ use graticule_node_control::tokens::{AdminTokens, bearer, insufficient_role};
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_tenant_api::caller::Caller;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::problems::{AdminError, unknown_path};
 use super::{AdminState, NodeToken, host};
 
 /// The access rules and rate limit of the admin API.
-#[derive(Debug)]
+#[derive(derive_more::Debug)]
 pub struct ApiAccess {
     pub(super) tokens: AdminTokens,
-    /// Takes the place of `tokens` if there are none, unless `admin.open` is set.
+    /// Takes the place of `tokens` while there are none, unless `admin.open` is set.
     pub(super) node_token: Option<NodeToken>,
     /// Whether the warning about calls through a gateway node has been logged.
     has_warned_of_gateway: AtomicBool,
     /// The limit of all calls outside of the tenant API.
     calls: CallRate,
-    /// The limits in the tenant API for each of `tokens`, or for all callers if there are none.
-    tenant_limits: Vec<(CallRate, Semaphore)>,
+    /// The limits in the tenant API by the digest of a token, or under `None` for all callers if there are no tokens.
+    #[debug(skip)]
+    tenant_limits: Mutex<BTreeMap<Option<[u8; 32]>, Arc<TokenLimits>>>,
     /// The calls of the tenant API that are in progress. They can wait long, and must leave connections for others.
-    tenant_calls: Semaphore,
+    tenant_calls: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct TokenLimits {
+    rate: CallRate,
+    in_progress: Arc<Semaphore>,
 }
 
 /// The number of calls that are currently permitted, and the time of the last call. Only callers of this API contend
@@ -45,20 +53,32 @@ pub struct ApiAccess {
 struct CallRate(Mutex<(f64, Moment)>);
 
 /// Counts a call of the tenant API as in progress until it is dropped.
-pub(super) type Admission<'a> = [SemaphorePermit<'a>; 2];
+pub(super) type Admission = [OwnedSemaphorePermit; 2];
 
 impl ApiAccess {
     /// Requires callers to have one of `tokens`, or else `node_token`. Without both, every caller is accepted.
     pub fn new(tokens: Vec<AdminToken>, node_token: Option<NodeToken>) -> Self {
-        let limits = || (CallRate::new(), Semaphore::new(TOKEN_CALLS_MAX));
         Self {
-            tenant_limits: std::iter::repeat_with(limits).take(tokens.len().max(1)).collect(),
-            tenant_calls: Semaphore::new(TENANT_CALLS_MAX),
+            tenant_limits: Mutex::default(),
+            tenant_calls: Arc::new(Semaphore::new(TENANT_CALLS_MAX)),
             tokens: AdminTokens::new(tokens),
             node_token,
             has_warned_of_gateway: AtomicBool::new(false),
             calls: CallRate::new(),
         }
+    }
+
+    /// Returns whether the node has `[[admin.tokens]]` at present.
+    pub fn has_tokens(&self) -> bool {
+        !self.tokens.is_empty()
+    }
+
+    /// Replaces the tokens. Those that stay keep the state of their limits.
+    pub(super) fn replace_tokens(&self, tokens: &[AdminToken]) {
+        self.tenant_limits
+            .lock()
+            .retain(|digest, _| tokens.iter().any(|token| Some(token.sha256) == *digest));
+        self.tokens.replace(tokens.to_vec());
     }
 
     /// Refuses a call that a gateway node has sent or forwarded, because tenants decide where those go. Logs
@@ -94,14 +114,11 @@ impl ApiAccess {
         if request.method().is_safe() { Ok(()) } else { check_change(route, view) }
     }
 
-    /// Returns the limit for a call outside of the tenant API. Purgers have their own, because tenants hold such tokens.
-    fn rate_for(&self, token: Option<&str>) -> &CallRate {
-        let purger = self.tokens.purger(token);
-        self.tokens
-            .all()
-            .iter()
-            .position(|known| Some(known) == purger)
-            .map_or(&self.calls, |at| &self.tenant_limits[at].0)
+    fn limits_of(&self, token: Option<&AdminToken>) -> Arc<TokenLimits> {
+        let new =
+            || TokenLimits { rate: CallRate::new(), in_progress: Arc::new(Semaphore::new(TOKEN_CALLS_MAX)) };
+        let mut limits = self.tenant_limits.lock();
+        Arc::clone(limits.entry(token.map(|token| token.sha256)).or_insert_with(|| Arc::new(new())))
     }
 
     /// Authorizes a call outside of the tenant API, and counts it for its limit.
@@ -112,7 +129,8 @@ impl ApiAccess {
         }
         let token = bearer(request.headers());
         let is_post = request.method() == Method::POST;
-        let role = if route == Some(Route::Purge) && self.tokens.purger(token).is_some() {
+        let purger = self.tokens.purger(token);
+        let role = if route == Some(Route::Purge) && purger.is_some() {
             // The handler checks the tenant, which is in the body.
             AdminRole::Purger
         } else if is_post {
@@ -121,7 +139,11 @@ impl ApiAccess {
             AdminRole::Viewer
         };
         self.tokens.check(token, role)?;
-        self.rate_for(token).admit(now)?;
+        match purger.as_deref() {
+            // Purgers have limits of their own, because tenants hold such tokens.
+            Some(purger) => self.limits_of(Some(purger)).rate.admit(now)?,
+            None => self.calls.admit(now)?,
+        }
         // With another method, a change reaches no handler.
         if is_post && route.is_some_and(Route::is_change) {
             check_not_from_browser(request.headers())?;
@@ -130,14 +152,9 @@ impl ApiAccess {
     }
 
     /// Authorizes a call of the tenant API, and counts it for the limits of its token.
-    pub(super) fn admit_to_tenants(
-        &self,
-        head: &Parts,
-        now: Moment,
-    ) -> Result<(Caller, Admission<'_>), Problem> {
-        let token = (!self.tokens.all().is_empty())
-            .then(|| self.tokens.authenticate(bearer(&head.headers)))
-            .transpose()?;
+    pub(super) fn admit_to_tenants(&self, head: &Parts, now: Moment) -> Result<(Caller, Admission), Problem> {
+        let known = self.has_tokens().then(|| self.tokens.authenticate(bearer(&head.headers))).transpose()?;
+        let token = known.as_deref();
         if let Some(purger) = token.filter(|token| token.role == AdminRole::Purger) {
             return Err(insufficient_role(purger, AdminRole::Tenants));
         }
@@ -147,10 +164,10 @@ impl ApiAccess {
             }
             check_not_from_browser(&head.headers)?;
         }
-        let position = self.tokens.all().iter().position(|known| Some(known) == token).unwrap_or_default();
-        let (rate, in_progress) = &self.tenant_limits[position];
-        rate.admit(now)?;
-        let (Ok(own), Ok(shared)) = (in_progress.try_acquire(), self.tenant_calls.try_acquire()) else {
+        let limits = self.limits_of(token);
+        limits.rate.admit(now)?;
+        let acquire = |calls: &Arc<Semaphore>| Arc::clone(calls).try_acquire_owned();
+        let (Ok(own), Ok(shared)) = (acquire(&limits.in_progress), acquire(&self.tenant_calls)) else {
             let detail = format!(
                 "this node has at most {TOKEN_CALLS_MAX} calls of a token in progress, and {TENANT_CALLS_MAX} of all; \
                  send fewer at a time"
@@ -169,7 +186,7 @@ impl ApiAccess {
     /// Returns the name and role of a token. If the API has no tokens, every caller is an operator.
     pub(super) fn session(&self, token: Option<&str>) -> Session {
         let known = token.and_then(|token| self.tokens.known(token));
-        let role = known.map_or(AdminRole::Operator, |known| known.role);
+        let role = known.as_ref().map_or(AdminRole::Operator, |known| known.role);
         Session {
             name: known.map(|known| known.name.clone()),
             role: role.into_str().to_owned(),
@@ -209,8 +226,11 @@ pub(super) async fn screen(
     if let Err(problem) = access.check_not_through_gateway(request.headers()) {
         return refusal(problem);
     }
+    if access.has_tokens() {
+        return next.run(request).await;
+    }
     let route = Route::of(request.uri().path());
-    if access.tokens.all().is_empty() && !route.is_some_and(Route::is_open) {
+    if !route.is_some_and(Route::is_open) {
         let view = Arc::clone(&state.peers.view.borrow());
         if let Err(problem) = access.check_without_tokens(&request, route, &view) {
             return refusal(problem);
@@ -296,6 +316,26 @@ pub(super) async fn guard_metrics(
     request: Request,
     next: Next,
 ) -> Response {
+    match state.access.check_not_through_gateway(request.headers()) {
+        Ok(()) => next.run(request).await,
+        Err(problem) => refusal(problem),
+    }
+}
+
+/// Middleware for all paths of `admin.tenant_api`, which faces the internet. A stranger learns neither which paths exist
+/// nor that a token has another role, and needs a new connection for each attempt.
+pub(super) async fn guard_tenant_listener(
+    State(state): State<Arc<AdminState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let token = bearer(request.headers());
+    let known = token.and_then(|token| state.access.tokens.known(token));
+    if known.is_none_or(|known| known.role != AdminRole::Tenants) {
+        let kind = if token.is_some() { ProblemKind::UnknownToken } else { ProblemKind::NoToken };
+        let detail = "send `Authorization: Bearer TOKEN` with a token of the role `tenants`; this port accepts no other";
+        return ([(header::CONNECTION, "close")], refusal(kind.with(detail))).into_response();
+    }
     match state.access.check_not_through_gateway(request.headers()) {
         Ok(()) => next.run(request).await,
         Err(problem) => refusal(problem),

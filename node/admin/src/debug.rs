@@ -53,7 +53,7 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
 }
 
 async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Panicked> {
-    let settings = Arc::clone(&state.settings);
+    let settings = state.settings.load_full();
     let page = state.metrics.clone();
     let now = state.clock.now();
     let encode = move || {
@@ -61,7 +61,7 @@ async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Panick
         LargeJson::encode(&DebugReport {
             software: env!("CARGO_PKG_VERSION").to_owned(),
             platform: format!("{OS} {ARCH}"),
-            settings: settings.by_name().clone(),
+            settings: settings.redacted.by_name().clone(),
             metrics: metrics.text,
             omitted_metrics: metrics.omitted,
         })

@@ -17,7 +17,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
 
-use super::{AdminState, models, name_servers, pools, primaries, responses, unconfirmed_rules};
+use super::{AdminState, models, name_servers, pools, primaries, responses, settings, unconfirmed_rules};
 
 /// Returns the problems that this node finds in its own state, such as failing backends and expiring certificates. This
 /// takes a while with many tenants, so call it on the background thread.
@@ -58,6 +58,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
     );
+    findings.extend(settings::finding(state));
     findings.extend(local::unsafe_documents(&state.shared.hazards.load()));
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));
     findings.extend(

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use axum::Router;
 use axum::routing::{MethodRouter, get, post};
 use futures_util::future::LocalBoxFuture;
 use graticule_node_api::Route;
 use graticule_node_cache_purge::Purger;
-use graticule_node_config::config::RedactedSettings;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
@@ -51,7 +51,9 @@ mod features;
 mod findings;
 mod forecast;
 mod forget;
+mod grant;
 mod handlers;
+mod handshake_limit;
 mod history;
 mod host;
 mod lists;
@@ -70,9 +72,11 @@ mod quotas;
 mod requirement;
 mod responses;
 mod server;
+mod settings;
 mod starts;
 mod survey;
 mod symptoms;
+mod tenant_listener;
 mod tenant_text;
 mod tenants;
 mod unconfirmed_rules;
@@ -98,8 +102,10 @@ pub use name_servers::DelegationCheck;
 pub use node_token::NodeToken;
 pub use peer_calls::call_router;
 use server::{LIMITS, Server};
+pub use settings::ReportedSettings;
 pub use starts::StartLog;
 pub use survey::SourceReader;
+pub use tenant_listener::serve_tenant_api;
 pub use tenant_text::DocumentDirectory;
 
 /// The state that the admin server serves.
@@ -122,7 +128,7 @@ pub struct AdminState {
     /// The address of the HTTP/3 listener, if there is one.
     pub http3: Option<SocketAddr>,
     pub documents: DocumentDirectory,
-    pub settings: Arc<RedactedSettings>,
+    pub settings: ArcSwap<ReportedSettings>,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
     pub problem_metrics: Arc<ProblemMetrics>,
@@ -188,7 +194,8 @@ pub fn serve(
     tls: Option<Arc<ServerConfig>>,
     state: Arc<AdminState>,
 ) -> LocalBoxFuture<'static, ()> {
-    Box::pin(async move { Server::new(router(state), tls, LIMITS).serve(listener).await })
+    let tokens = state.access.tokens.clone();
+    Box::pin(async move { Server::new(router(state), tokens, tls, LIMITS).serve(listener).await })
 }
 
 /// Starts the services that observe what the lists and problems show, and the file of the node's token.
@@ -215,7 +222,8 @@ pub fn start_observers(state: &Arc<AdminState>) -> Vec<Task> {
 pub fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) -> LocalBoxFuture<'static, ()> {
     let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard_metrics);
     let router = Router::new().route(Route::Metrics.path(), handler(Route::Metrics)).layer(guard);
-    Box::pin(Server::new(router.with_state(state), None, LIMITS).serve(listener))
+    let tokens = state.access.tokens.clone();
+    Box::pin(Server::new(router.with_state(state), tokens, None, LIMITS).serve(listener))
 }
 
 fn router(state: Arc<AdminState>) -> Router {

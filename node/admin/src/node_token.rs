@@ -1,4 +1,4 @@
-//! The token that a node without `[[admin.tokens]]` makes at each start, in a file that only its user can read.
+//! The token that a node without `[[admin.tokens]]` makes for itself, in a file that only its user can read.
 
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
@@ -16,7 +16,7 @@ use graticule_node_control::tokens::new_api_key;
 use graticule_node_data::StoreKind;
 use graticule_node_runtime::world::{Disk, DiskFile, sha256};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::AdminState;
 
@@ -42,14 +42,20 @@ struct TokenFile {
     locked: Box<dyn DiskFile>,
 }
 
-/// Makes a new token whenever the file is lost or changed, so that the operator is not locked out. Never returns.
+/// Makes a new token whenever the file is lost or changed, so that the operator is not locked out. The file exists only while
+/// the node has no other tokens. Never returns.
 pub(super) async fn keep(state: &Arc<AdminState>) {
     let store = state.data.store(StoreKind::Owner);
+    let mut tokens = state.access.tokens.subscribe();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        let _ = timeout(CHECK_INTERVAL, tokens.changed()).await;
         let access = Arc::clone(&state.access);
         let checking = store.run(move |_| {
-            access.node_token.iter().for_each(NodeToken::renew_if_changed);
+            match &access.node_token {
+                Some(own) if access.has_tokens() => own.withdraw(),
+                Some(own) => own.renew_if_changed(),
+                None => {}
+            }
             Ok(())
         });
         // Callers learn of a failure, and the next round tries again.
@@ -61,6 +67,12 @@ impl NodeToken {
     /// Makes the token of a node that has bound `listen`, and writes it into the directory `data`. Blocks.
     pub fn create(disk: &Arc<dyn Disk>, data: &Path, listen: SocketAddr) -> Self {
         let file = Mutex::new(TokenFile::create(disk, data, listen));
+        Self { listen, disk: Arc::clone(disk), data: data.to_owned(), file }
+    }
+
+    /// Like [`create`](Self::create), but makes the token only once the node has no others.
+    pub fn deferred(disk: &Arc<dyn Disk>, data: &Path, listen: SocketAddr) -> Self {
+        let file = Mutex::new(Err(io::ErrorKind::NotFound.into()));
         Self { listen, disk: Arc::clone(disk), data: data.to_owned(), file }
     }
 
@@ -93,10 +105,15 @@ impl NodeToken {
             return;
         }
         // The old file must go first, because the new one can have the same path.
-        let old = mem::replace(&mut *self.file(), Err(io::ErrorKind::NotFound.into()));
-        drop(old);
+        self.withdraw();
         let new = TokenFile::create(&self.disk, &self.data, self.listen);
         *self.file() = new;
+    }
+
+    /// Deletes the file. This blocks on the disk, after the lock is released.
+    fn withdraw(&self) {
+        let old = mem::replace(&mut *self.file(), Err(io::ErrorKind::NotFound.into()));
+        drop(old);
     }
 
     fn file(&self) -> MutexGuard<'_, io::Result<TokenFile>> {

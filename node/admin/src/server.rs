@@ -1,14 +1,18 @@
 //! Accepts and serves the connections of the admin API, within its limits.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::{Request, StatusCode};
+use graticule_node_control::tokens::AdminTokens;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Listener, Stream, WriteTimeoutStream};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,6 +22,8 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::connection_slots::{ConnectionSlot, ConnectionSlots, GuardedBody, SlotOutcome};
+use super::grant::Grant;
+use super::handshake_limit::{HandshakeLimit, source_of};
 use super::paced::Paced;
 
 /// An HTTP/1.1 server for the routes of the admin API.
@@ -26,6 +32,10 @@ pub(super) struct Server {
     service: TowerToHyperService<Router>,
     tls: Option<Arc<ServerConfig>>,
     limits: Limits,
+    /// A connection ends when the token of its request is removed.
+    tokens: AdminTokens,
+    /// Set if the listener faces the internet.
+    handshakes: Option<HandshakeLimit>,
 }
 
 /// Limits on the connections of clients.
@@ -46,10 +56,21 @@ pub(super) struct Limits {
 
 impl Server {
     /// Creates a server, which uses TLS if `tls` is set.
-    pub(super) fn new(router: Router, tls: Option<Arc<ServerConfig>>, limits: Limits) -> Self {
+    pub(super) fn new(
+        router: Router,
+        tokens: AdminTokens,
+        tls: Option<Arc<ServerConfig>>,
+        limits: Limits,
+    ) -> Self {
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(limits.head_timeout);
-        Self { http, service: TowerToHyperService::new(router), tls, limits }
+        Self { http, service: TowerToHyperService::new(router), tls, limits, tokens, handshakes: None }
+    }
+
+    /// Adds the limits for strangers, whom the router must answer with 401.
+    pub(super) fn facing_internet(mut self) -> Self {
+        self.http.max_buf_size(PUBLIC_HEAD_BYTES_MAX);
+        Self { handshakes: Some(HandshakeLimit::new()), ..self }
     }
 
     /// Accepts connections until the future is dropped.
@@ -58,29 +79,62 @@ impl Server {
         let server = Rc::new(self);
         loop {
             let (stream, peer) = accept(&*listener).await;
-            if let Some(slot) = admit(slots.take(peer.ip().to_canonical()).await).await {
-                task::spawn_detached("admin connection", Rc::clone(&server).serve_client(stream, slot));
+            let mut source = peer.ip().to_canonical();
+            if let Some(handshakes) = &server.handshakes {
+                source = source_of(source);
+                if !handshakes.admit(source).await {
+                    continue;
+                }
+            }
+            if let Some(slot) = admit(slots.take(source).await).await {
+                task::spawn_detached(
+                    "admin connection",
+                    Rc::clone(&server).serve_client(stream, source, slot),
+                );
             }
         }
     }
 
-    /// Serves one connection until it ends or is closed to make room for another one.
-    async fn serve_client(self: Rc<Self>, stream: Stream, slot: ConnectionSlot) {
+    /// Serves one connection until it ends, loses its token, or is closed to make room for another one.
+    async fn serve_client(self: Rc<Self>, stream: Stream, source: IpAddr, slot: ConnectionSlot) {
         let slot = Rc::new(slot);
+        let grant = RefCell::new(Grant::default());
+        let mut tokens = self.tokens.subscribe();
         tokio::select! {
-            ended = self.serve_requests(stream, Rc::clone(&slot)) => if let Err(error) = ended {
+            // A request must make no further step without its token.
+            biased;
+            _ = tokens.wait_for(|tokens| grant.borrow().is_revoked_by(tokens)) => {
+                tracing::debug!("closed an admin connection because its token was removed");
+            }
+            ended = self.serve_requests(stream, source, &slot, &grant) => if let Err(error) = ended {
                 tracing::debug!(%error, "admin connection ended");
             },
             () = slot.evicted() => tracing::debug!("closed an idle admin connection to make room for a new one"),
         }
     }
 
-    async fn serve_requests(&self, stream: Stream, slot: Rc<ConnectionSlot>) -> Result<(), String> {
+    async fn serve_requests(
+        &self,
+        stream: Stream,
+        source: IpAddr,
+        slot: &Rc<ConnectionSlot>,
+        grant: &RefCell<Grant>,
+    ) -> Result<(), String> {
         let stream = TokioIo::new(Paced::new(self.handshake(stream).await?));
-        let counted = service_fn(move |request| {
+        let counted = service_fn(move |request: Request<Incoming>| {
             let guard = slot.begin_request();
+            grant.replace(Grant::of(request.headers(), &self.tokens));
             let response = self.service.call(request);
-            async move { response.await.map(|response| response.map(|body| GuardedBody::new(body, guard))) }
+            async move {
+                response.await.map(|response| {
+                    if let Some(handshakes) = &self.handshakes
+                        && response.status() != StatusCode::UNAUTHORIZED
+                    {
+                        handshakes.forgive(source);
+                    }
+                    response.map(|body| GuardedBody::new(body, guard))
+                })
+            }
         });
         self.http.serve_connection(stream, counted).await.map_err(|error| error.to_string())
     }
@@ -127,6 +181,7 @@ pub(super) const LIMITS: Limits = Limits {
     head_timeout: Duration::from_secs(10),
     take_timeout: Duration::from_secs(10),
 };
+const PUBLIC_HEAD_BYTES_MAX: usize = 32 << 10;
 /// The pause after a connection was closed to make room. Multiplied by the connections per address, it
 /// is the time that each new connection has to send a request.
 const EVICTION_PAUSE: Duration = Duration::from_millis(1);

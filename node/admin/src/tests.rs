@@ -217,7 +217,7 @@ fn admin_state(shared: Arc<NodeState>, peers: Peers, store: Arc<MemberStore>) ->
         https: Some("127.0.0.1:8443".parse().unwrap()),
         http3: None,
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
-        settings: Arc::default(),
+        settings: ArcSwap::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         problem_metrics: Arc::default(),
         data: no_data(),
@@ -267,7 +267,7 @@ fn start_secured(
     let state = Arc::new(state);
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
-    let server = server::Server::new(router(Arc::clone(&state)), tls, limits);
+    let server = server::Server::new(router(Arc::clone(&state)), state.access.tokens.clone(), tls, limits);
     let sampled = state.observer();
     let task = task::spawn("admin", async move {
         tokio::join!(server.serve(listener), lists::sample_rates(&sampled));

@@ -92,6 +92,13 @@ pub struct Status {
     /// Whether the node records evidence of residency. None if its release does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records_evidence: Option<bool>,
+    /// The settings of node.toml that should be alike on all nodes, by name. Each has a text that is equal on nodes that are
+    /// alike, or none if the node lacks the setting.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fleet_settings: BTreeMap<String, Option<String>>,
+    /// The same for the settings that should be alike within a region.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub region_settings: BTreeMap<String, Option<String>>,
 }
 
 /// The requests of one tenant at one node, over about the last 5 s. Each node lists its busiest 200 tenants, and up to 100

@@ -9,33 +9,43 @@ use graticule_node_base::text::Hex;
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_policy::policy::TenantId;
 use http::{HeaderMap, header};
+use tokio::sync::watch;
 
 use crate::problems::ProblemKind;
 
 /// The admin API's tokens from `node.toml`. If there are none, every check passes: the node that the client has called has
-/// already admitted it.
+/// already admitted it. All clones see a replacement.
 #[derive(Debug, Clone)]
 pub struct AdminTokens {
-    tokens: Arc<[AdminToken]>,
+    tokens: watch::Sender<Vec<Arc<AdminToken>>>,
 }
 
 impl AdminTokens {
     pub fn new(tokens: Vec<AdminToken>) -> Self {
-        Self { tokens: tokens.into() }
+        Self { tokens: watch::Sender::new(tokens.into_iter().map(Arc::new).collect()) }
     }
 
-    pub fn all(&self) -> &[AdminToken] {
-        &self.tokens
+    pub fn replace(&self, tokens: Vec<AdminToken>) {
+        self.tokens.send_replace(tokens.into_iter().map(Arc::new).collect());
+    }
+
+    /// Returns a receiver that changes whenever the tokens are replaced.
+    pub fn subscribe(&self) -> watch::Receiver<Vec<Arc<AdminToken>>> {
+        self.tokens.subscribe()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.tokens.borrow().is_empty()
     }
 
     /// Checks that `token` has the permissions of `role`.
     pub fn check(&self, token: Option<&str>, role: AdminRole) -> Result<(), Problem> {
-        if self.tokens.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
         let known = self.authenticate(token)?;
         if known.role < role {
-            return Err(insufficient_role(known, role));
+            return Err(insufficient_role(&known, role));
         }
         Ok(())
     }
@@ -45,24 +55,24 @@ impl AdminTokens {
         match self.purger(token) {
             None => self.check(token, AdminRole::Operator),
             Some(purger) if purger.tenants.iter().flatten().any(|listed| listed == tenant) => Ok(()),
-            Some(purger) => Err(insufficient_role(purger, AdminRole::Operator)),
+            Some(purger) => Err(insufficient_role(&purger, AdminRole::Operator)),
         }
     }
 
     /// Checks that `token` may read `tenant` through the tenant API.
     pub fn check_reader(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
-        if self.tokens.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
         let known = self.authenticate(token)?;
         let is_listed = known.tenants.as_ref().is_none_or(|listed| listed.contains(tenant));
         if known.role == AdminRole::Purger || !is_listed {
-            return Err(insufficient_role(known, AdminRole::Viewer));
+            return Err(insufficient_role(&known, AdminRole::Viewer));
         }
         Ok(())
     }
 
-    pub fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
+    pub fn authenticate(&self, token: Option<&str>) -> Result<Arc<AdminToken>, Problem> {
         let Some(token) = token else {
             let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
             return Err(ProblemKind::NoToken.with(detail));
@@ -72,14 +82,14 @@ impl AdminTokens {
         self.known(token).ok_or_else(|| ProblemKind::UnknownToken.with(detail))
     }
 
-    pub fn purger(&self, token: Option<&str>) -> Option<&AdminToken> {
+    pub fn purger(&self, token: Option<&str>) -> Option<Arc<AdminToken>> {
         self.known(token?).filter(|known| known.role == AdminRole::Purger)
     }
 
-    pub fn known(&self, token: &str) -> Option<&AdminToken> {
+    pub fn known(&self, token: &str) -> Option<Arc<AdminToken>> {
         // Compares hashes, so that the duration reveals nothing about any token.
         let hash = digest(&SHA256, token.as_bytes());
-        self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
+        self.tokens.borrow().iter().find(|known| known.sha256 == hash.as_ref()).cloned()
     }
 }
 

@@ -201,19 +201,9 @@ impl Gateway {
         }
     }
 
-    /// Returns whether requests are written to an access log or a call log.
-    pub fn is_logging(&self) -> bool {
-        self.recorder.access_log().is_some() || self.recorder.calls().is_some()
-    }
-
     /// Flushes the buffers of the access log and the call log.
     pub fn flush(&self) {
-        if let Some(buffer) = self.recorder.access_log() {
-            buffer.flush();
-        }
-        if let Some(buffer) = self.recorder.calls() {
-            buffer.flush();
-        }
+        self.recorder.flush();
     }
 
     /// Replaces the references to an earlier snapshot, which would otherwise remain in memory until the next

@@ -1,4 +1,4 @@
-//! Reloads the configuration of a running node. Only a change of the log level takes effect.
+//! Reloads the configuration of a running node. The log level, the access log and the tokens take effect.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,8 +8,10 @@ use graticule_node_cli::source;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
-use graticule_node_state::{ReloadRefusal, Reloadable, Reloads};
+use graticule_node_state::{ReloadRefusal, Reloadable};
 use graticule_node_telemetry::LogControl;
+
+use crate::node::Node;
 
 /// The sources of a node's configuration.
 #[derive(Debug)]
@@ -26,6 +28,7 @@ pub(super) struct Settings {
 #[derive(Debug)]
 pub(super) struct ConfigWatcher {
     settings: Settings,
+    /// The configuration with which the node has started.
     running: NodeConfig,
     log: LogControl,
 }
@@ -60,9 +63,6 @@ impl Settings {
         for diagnostic in &found {
             tracing::error!(%diagnostic, "configuration");
         }
-        if config.is_none() {
-            tracing::error!("configuration not reloaded; the old one stays");
-        }
         Some(config.ok_or(found))
     }
 
@@ -83,22 +83,50 @@ impl ConfigWatcher {
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 
-    /// Applies the log level if the file has changed, and records in `reloads` whether the file is
-    /// valid.
-    pub(super) fn reload_if_changed(&mut self, reloads: &Reloads) {
+    /// Like [`reload_if_changed`](Self::reload_if_changed), but also tries a refused file again, because the directory of
+    /// its access log may exist by now.
+    pub(super) fn reload(&mut self, node: &Node) {
+        if node.shared().reloads.refused().contains_key(&Reloadable::Configuration) {
+            self.settings.stamp = None;
+        }
+        self.reload_if_changed(node);
+    }
+
+    /// Applies the file if it has changed, and records at the node whether it is refused.
+    pub(super) fn reload_if_changed(&mut self, node: &Node) {
         let Some(changed) = self.settings.changed() else { return };
-        let refusal = changed.as_ref().err().map(ReloadRefusal::of);
-        reloads.record(Reloadable::Configuration, self.settings.world.clock.now(), refusal);
-        let Ok(config) = changed else { return };
-        self.running.log.level = config.log.level;
+        let refusal = changed.and_then(|config| self.apply(node, &config)).err().map(ReloadRefusal::of);
+        if refusal.is_some() {
+            tracing::error!("configuration not reloaded; the old one stays");
+        }
+        node.shared().reloads.record(Reloadable::Configuration, self.settings.world.clock.now(), refusal);
+    }
+
+    /// Applies all settings that are declared `reloaded`, or else none and returns the errors.
+    fn apply(&self, node: &Node, config: &NodeConfig) -> Result<(), Vec<String>> {
+        let awaiting_restart = self.awaiting_restart(config);
+        let names = awaiting_restart.join(", ");
+        if let Err(error) = node.reconfigure(config, awaiting_restart) {
+            tracing::error!(%error, "configuration");
+            return Err(error.diagnostics(config).iter().map(ToString::to_string).collect());
+        }
         match self.log.set_level(config.log.level) {
             Ok(()) => tracing::info!(level = ?config.log.level, "configuration reloaded"),
             Err(error) => tracing::error!(%error, "cannot change the log level"),
         }
-        if self.running != config {
-            tracing::warn!(
-                "the configuration has changed in more than the log level; the rest needs a restart"
-            );
+        if !names.is_empty() {
+            tracing::warn!(settings = %names, "these changed settings need a restart");
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the settings with which the node does not run yet.
+    fn awaiting_restart(&self, config: &NodeConfig) -> Vec<String> {
+        // Another spelling, as of an address, is no change.
+        if *config == self.running {
+            Vec::new()
+        } else {
+            config.values.awaiting_restart(&self.running.values)
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use graticule_gossip::Gossip;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
+use graticule_node_admin::ApiAccess;
 use graticule_node_control::peers::Tracking;
 use graticule_node_mesh::mesh::{Exceptions, Report};
 use graticule_node_policy::document::DocumentFormat;
@@ -65,6 +66,7 @@ pub(super) async fn run(
     gossip: Gossip,
     mut announcement: Announcement,
     tracking: Rc<Tracking>,
+    access: Arc<ApiAccess>,
 ) {
     let mut published = shared.published();
     // The firewall may have found its exceptions before this task began.
@@ -78,7 +80,10 @@ pub(super) async fn run(
         let same_policy = Arc::ptr_eq(&snapshot.policy, &known.policy);
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
         let orders = shared.orders_certificates.load(Ordering::Relaxed);
-        let same_state = draining == announcement.draining && orders == announcement.orders_certificates;
+        let has_tokens = access.has_tokens();
+        let same_state = draining == announcement.draining
+            && orders == announcement.orders_certificates
+            && has_tokens == announcement.has_tokens;
         let affected = shared.firewall.affected.load_full();
         let unserved = affected.unserved.get(..=Exceptions::TENANTS_MAX).unwrap_or(&affected.unserved);
         let unserved = [unserved, shared.readiness.left_to_peers.load().as_slice()].concat();
@@ -91,6 +96,7 @@ pub(super) async fn run(
         tracking.set_report(report, exceptions);
         (announcement.draining, announcement.refused) = (draining, refused);
         announcement.orders_certificates = orders;
+        announcement.has_tokens = has_tokens;
         announcement.fleet_version = snapshot.policy.fleet.version.0;
         announcement.policy_digest = snapshot.policy.digest.to_string();
         gossip.announce(announcement.clone());

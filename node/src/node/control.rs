@@ -1,7 +1,7 @@
 //! Starts the tasks of the control runtime: mesh, gossip, health checks, admin API and reloads.
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
@@ -54,8 +54,7 @@ pub(super) struct ControlSetup {
     /// Requests that documents be read again.
     pub(super) reload: mpsc::Sender<oneshot::Sender<()>>,
     pub(super) reloads: ReloadRequests,
-    /// The counters of the access log, if there is one.
-    pub(super) access_log: Option<Arc<LogCounts>>,
+    pub(super) access_log: Arc<LogCounts>,
     /// The export by OTLP, if it is enabled.
     pub(super) export: Option<Export>,
     /// The usage records, if they are enabled.
@@ -73,6 +72,7 @@ pub(super) struct Control {
     /// The history of documents, if this node takes part in it.
     pub(super) history: Option<HistoryHandle>,
     pub(super) exporter: Option<Exporter>,
+    pub(super) admin: Weak<AdminState>,
 }
 
 /// What this node knows about the others, and about their documents.
@@ -128,6 +128,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
 
     tasks.extend(services.start(&setup, &fleet));
     tasks.extend(admin::start_observers(&admin));
+    let weak_admin = Arc::downgrade(&admin);
     let local = LocalTasks { tracking: fleet.tracking, gossip, announcement, admin, background: pool_thread };
     let shared = Arc::clone(&setup.resources.shared);
     let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));
@@ -140,7 +141,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
     tasks.extend(history.into_iter().chain(certificates));
     tasks.extend([zone, uploads, task::spawn("members", members)]);
-    Ok(Control { tasks, view: fleet.view, history: fleet.history, exporter })
+    Ok(Control { tasks, view: fleet.view, history: fleet.history, exporter, admin: weak_admin })
 }
 
 /// What the tasks need that maintain and publish this node's own state.
@@ -211,6 +212,11 @@ impl LocalTasks {
         if let Some((listener, _)) = sockets.metrics {
             tasks.push(task::spawn("metrics", admin::serve_metrics(listener, Arc::clone(&self.admin))));
         }
+        if let Some((listener, _)) = sockets.tenant_api {
+            let serving =
+                admin::serve_tenant_api(listener, Arc::clone(&self.admin)).map_err(StartError::tls)?;
+            tasks.push(task::spawn("tenant API", serving));
+        }
         tasks.extend([
             tokens,
             keeper,
@@ -220,7 +226,13 @@ impl LocalTasks {
             ),
             task::spawn(
                 "announcements",
-                announce::run(shared, self.gossip, self.announcement, self.tracking),
+                announce::run(
+                    shared,
+                    self.gossip,
+                    self.announcement,
+                    self.tracking,
+                    Arc::clone(&self.admin.access),
+                ),
             ),
             task::spawn("admin", admin::serve(sockets.admin, tls, self.admin)),
         ]);

@@ -106,6 +106,14 @@ impl StartError {
         Self::Thread(error.to_string())
     }
 
+    /// Returns the error for an access log that cannot be opened, or whose thread cannot be started.
+    pub(super) fn access_log(config: &NodeConfig, error: io::Error) -> Self {
+        match &config.access_log {
+            Some(path) => Self::AccessLog(path.clone(), error),
+            None => Self::thread(error),
+        }
+    }
+
     /// Returns the error for certificates from which no TLS configuration can be made.
     pub(super) fn tls(error: impl fmt::Display) -> Self {
         Self::Certificates(format!("the TLS library refused: {error}"))
@@ -157,6 +165,7 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
         (Some(config.ingress.http), "ingress.http"),
         (config.ingress.https.as_ref().map(|(https, _)| *https), "ingress.https"),
         (Some(config.admin.listen), "admin.listen"),
+        (config.admin.tenant_api, "admin.tenant_api"),
         (config.metrics.listen, "metrics.listen"),
         (Some(config.mesh.listen), "mesh.listen"),
     ];

@@ -83,6 +83,8 @@ pub(super) struct ControlSockets {
     /// The listener of the admin API.
     pub(super) admin: Box<dyn Listener>,
     pub(super) admin_address: SocketAddr,
+    /// The listener of the tenant API and its address, if it is configured.
+    pub(super) tenant_api: Option<(Box<dyn Listener>, SocketAddr)>,
     /// The listener for metrics and its address, if it is configured.
     pub(super) metrics: Option<(Box<dyn Listener>, SocketAddr)>,
 }
@@ -268,8 +270,10 @@ impl Loader {
         let port = MeshPort { address: self.config.mesh.listen, number: 0, detours: &shared.detours };
         let (endpoint, _) = port.bind(&self.world, server, &secret, TunnelPurpose::Control)?;
         let (admin, admin_address) = worker::listen(&self.world, self.config.admin.listen, false)?;
-        let metrics = self.config.metrics.listen.map(|address| worker::listen(&self.world, address, false));
-        Ok(ControlSockets { endpoint, admin, admin_address, metrics: metrics.transpose()? })
+        let listen = |address| worker::listen(&self.world, address, false);
+        let tenant_api = self.config.admin.tenant_api.map(listen).transpose()?;
+        let metrics = self.config.metrics.listen.map(listen).transpose()?;
+        Ok(ControlSockets { endpoint, admin, admin_address, tenant_api, metrics })
     }
 
     /// Loads the TLS files of the pools of `policy`.

@@ -93,6 +93,7 @@ impl Started {
             .tcp
             .iter()
             .chain(&config.waf.engines)
+            .chain(&config.admin.tenant_api)
             .copied()
             .chain(config.ingress.named_addresses())
             .collect();
@@ -116,13 +117,13 @@ impl Started {
             starts: Arc::clone(&starts),
             reload: reload[0].clone(),
             reloads,
-            access_log: access_log.as_ref().map(AccessLog::counts),
+            access_log: access_log.counts(),
             export,
             usage: usage.clone(),
             calls: calls.clone(),
             evidence: evidence.clone(),
         };
-        let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
+        let Control { tasks: control, view, history, exporter, admin } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
         let mut node = Node {
             addresses,
@@ -135,7 +136,8 @@ impl Started {
             endpoint_guard,
             control,
             workers,
-            access_log,
+            admin,
+            access_log: Some(access_log),
             exporter,
             usage,
             calls,
@@ -192,7 +194,7 @@ fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests)
 
 /// The records of requests that are enabled.
 struct Recording {
-    access_log: Option<AccessLog>,
+    access_log: AccessLog,
     usage: Option<UsageLog>,
     calls: Option<Arc<CallLog>>,
     evidence: Option<Arc<Recorder>>,
@@ -205,7 +207,8 @@ impl Recording {
         let opened = resources.config.otlp.as_ref().map(|otlp| Export::open(&resources.world, otlp));
         let (export, senders) = opened.transpose()?.unzip();
         let Resources { world, config, shared, data, .. } = resources;
-        let access_log = open_access_log(resources)?;
+        let access_log = AccessLog::start(world, config.access_log.clone(), resources.threads)
+            .map_err(|error| StartError::access_log(config, error))?;
         let usage = start_accounting(resources)?;
         usage::register_erasure(data, shared, usage.as_ref());
         let calls = CallLog::start(world, shared, data, config.calls.map(|calls| calls.bytes_max));
@@ -218,14 +221,8 @@ impl Recording {
     fn recorders(&self) -> Recorders {
         let ExportSenders { traces, logs } = self.senders.clone();
         let calls = self.calls.as_deref().and_then(CallLog::buffer);
-        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs, calls }
+        Recorders { access_log: Some(self.access_log.buffer()), traces, logs, calls }
     }
-}
-
-fn open_access_log(resources: &Resources) -> Result<Option<AccessLog>, StartError> {
-    let Some(path) = &resources.config.access_log else { return Ok(None) };
-    let log = AccessLog::start(&resources.world, path.clone(), resources.threads);
-    log.map(Some).map_err(|error| StartError::AccessLog(path.clone(), error))
 }
 
 /// Prepares the metrics of consumers, and the usage records if they are enabled.

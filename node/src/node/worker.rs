@@ -238,7 +238,6 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         requests,
         index,
     });
-    let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
     let refreshing = refresh(Arc::clone(&endpoint.shared), Rc::clone(&tunnels), Rc::clone(&gateway));
     let mut tasks = vec![
         task::spawn("meter", Rc::clone(&meter).run()),
@@ -247,8 +246,8 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         task::spawn("ingress", after_waiting(waiting, serving)),
         task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(Rc::clone(&gateway), backlog)),
         task::spawn("tunnel targets", endpoint.retarget(tunnels)),
+        task::spawn("access log", flush(Rc::clone(&gateway))),
     ];
-    tasks.extend(flushing);
     tasks.extend(witness.clone().map(|witness| task::spawn("evidence", witness.run())));
     tasks.extend(name_server.into_iter().flatten());
     Ok(Started { tasks, endpoint_guard, address, meter, witness, gateway: Rc::downgrade(&gateway) })

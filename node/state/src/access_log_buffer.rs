@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use graticule_node_telemetry_core::access_log::{Entry, Timestamps};
 use tokio::sync::mpsc::Sender;
@@ -14,6 +14,7 @@ pub struct AccessLogBuffer {
     batch: RefCell<Batch>,
     batches: Sender<LogMessage>,
     drops: Arc<AtomicU64>,
+    is_on: Arc<AtomicBool>,
 }
 
 /// A message to the writer of the access log.
@@ -42,7 +43,18 @@ struct Batch {
 impl AccessLogBuffer {
     /// Creates a buffer that sends to `batches` and adds the number of dropped lines to `drops`.
     pub fn new(batches: Sender<LogMessage>, drops: Arc<AtomicU64>) -> Self {
-        Self { batch: RefCell::default(), batches, drops }
+        Self { batch: RefCell::default(), batches, drops, is_on: Arc::new(AtomicBool::new(true)) }
+    }
+
+    /// Lets `is_on` say whether requests are to be logged.
+    pub fn switched_by(mut self, is_on: Arc<AtomicBool>) -> Self {
+        self.is_on = is_on;
+        self
+    }
+
+    /// Returns whether node.toml has an access log at present.
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
     }
 
     /// Buffers a line. It is formatted immediately, which costs no more than copying all of its parts. A

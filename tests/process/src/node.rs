@@ -43,7 +43,7 @@ impl Node {
         self.configure_also(&format!("{peer} = \"{address}\""));
     }
 
-    /// Adds tables to its configuration, from its next start on.
+    /// Adds tables to its configuration. Most apply from its next start on.
     pub fn configure_also(&self, tables: &str) {
         let file = fs::File::options().append(true).open(self.configuration());
         writeln!(file.expect("the node's configuration"), "{tables}").expect("the configuration is written");

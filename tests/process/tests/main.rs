@@ -64,6 +64,7 @@ mod routing;
 mod saas;
 mod saas_upgrade;
 mod semantics;
+mod settings;
 mod shared_mechanisms;
 mod shared_resources;
 mod smuggling;

@@ -63,7 +63,7 @@ fn hangup_during_the_start_does_not_stop_a_node() {
 }
 
 #[test]
-fn only_the_log_level_is_reloaded() {
+fn log_level_is_reloaded_and_other_changes_are_named() {
     run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let node = &mut fleet.nodes[0];
@@ -77,7 +77,7 @@ fn only_the_log_level_is_reloaded() {
         eventually("it reloads", Duration::from_secs(2), async || logged(node, "configuration reloaded"))
             .await;
         eventually("the other settings are logged", Duration::from_secs(2), async || {
-            logged(node, "the rest needs a restart")
+            logged(node, "need a restart settings=drain.delay")
         })
         .await;
         // Its seed is not running. Only this level logs every failed attempt.

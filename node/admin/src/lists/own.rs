@@ -305,6 +305,7 @@ fn json(item: &impl Serialize) -> String {
 
 fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
     let shared = &state.shared;
+    let settings = state.settings.load();
     let view = state.peers.view.borrow();
     let others = view.members.iter().filter(|(_, member)| member.state() != MemberState::Alive);
     api::Status {
@@ -328,6 +329,8 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
             .map(|(name, member)| (name.clone(), member.state().into_str().to_owned()))
             .collect(),
         records_evidence: Some(shared.accounting.evidence.get().is_some()),
+        fleet_settings: settings.of_fleet.clone(),
+        region_settings: settings.of_region.clone(),
         ..state.starts.status(&*state.clock)
     }
 }

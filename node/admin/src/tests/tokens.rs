@@ -90,6 +90,44 @@ fn token_for_one_tenant_reaches_nothing_else() {
 }
 
 #[test]
+fn removed_token_is_refused_and_loses_its_streams_while_others_keep_theirs() {
+    run(async {
+        let server = start_with(LIMITS, |state| state.access = access());
+        let open = async |path: &str, token: &str| {
+            let mut stream = TcpStream::connect(server.address).await.unwrap();
+            let request =
+                format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {token}\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut line = [0; 12];
+            stream.read_exact(&mut line).await.unwrap();
+            assert_eq!(&line, b"HTTP/1.1 200", "{path}");
+            stream
+        };
+        let removed = [open("/v1/watch?lists=nodes", "see").await, open("/v1/events", "see").await];
+        let mut kept = open("/v1/session", "do").await;
+
+        let operator = server.state.access.tokens.known("do").unwrap();
+        server.state.access.replace_tokens(&[AdminToken::clone(&operator)]);
+        for mut stream in removed {
+            let ending = tokio::time::timeout(Duration::from_mins(1), async {
+                stream.read_to_end(&mut Vec::new()).await
+            });
+            assert!(ending.await.is_ok(), "the stream has ended");
+        }
+        assert_eq!(status(&server, "GET", "/v1/nodes", "see").await, 401);
+        let call = AdminCall { path: "/v1/report?lists=status".to_owned(), token: Some("see".to_owned()) };
+        assert_eq!(answer_remote(Arc::clone(&server.state), call).await.status, 401);
+
+        kept.write_all(b"GET /v1/ready HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+            .await
+            .unwrap();
+        let mut rest = String::new();
+        kept.read_to_string(&mut rest).await.unwrap();
+        assert!(rest.contains("HTTP/1.1 200"), "{rest}");
+    });
+}
+
+#[test]
 fn calls_in_progress_are_limited_for_each_token() {
     let access = access();
     let head = |token: &str| {

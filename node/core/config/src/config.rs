@@ -36,6 +36,7 @@ mod overrides;
 mod process_limits;
 mod redacted;
 mod setting_locations;
+mod setting_values;
 mod usage;
 mod waf;
 mod webhooks;
@@ -61,6 +62,7 @@ pub use otlp::{
 pub use process_limits::WorkerLimits;
 pub use redacted::RedactedSettings;
 pub use setting_locations::SettingLocations;
+pub use setting_values::SettingValues;
 pub use usage::UsageConfig;
 pub use waf::WafConfig;
 pub use webhooks::{EventType, WebhookDestination, WebhooksConfig};
@@ -74,7 +76,7 @@ keys! {
         /// The node's own data directory, which is created if it is missing.
         pub data: PathBuf = string(path).required("\"data\"").public();
         /// Enables replicated configuration.
-        pub history: Option<HistoryConfig> = HistoryConfig::form().optional().public();
+        pub history: Option<HistoryConfig> = HistoryConfig::form().optional().public().alike(Alike::Presence);
         /// The directory with fleet.toml, tenants/ and plans/. Required without `history`.
         key documents =
             text().optional().example("\".\"").otherwise("`documents` in the data directory").public();
@@ -86,7 +88,7 @@ keys! {
         /// The listeners for clients.
         pub ingress: IngressConfig = IngressConfig::form().section().public();
         /// Enables automatic certificates. Needs `ingress.https`.
-        key acme = table(AcmeConfig::KEYS).optional().public();
+        key acme = table(AcmeConfig::KEYS).optional().public().alike(Alike::Presence);
         /// Automatic certificates, if they are enabled.
         let acme: Option<AcmeConfig> = acme::read;
         /// The node's identity, and how it reaches its peers.
@@ -116,21 +118,23 @@ keys! {
         /// Enables the access log.
         // `NodeConfig::STANDARD_OUTPUT` stands for standard output.
         pub access_log: Option<PathBuf> =
-            AccessLogTable::form().then(|_, _, log| Some(log.path)).optional().public();
+            AccessLogTable::form().then(|_, _, log| Some(log.path)).optional().public().reloaded();
         /// Metrics for Prometheus.
         pub metrics: MetricsConfig = MetricsConfig::form().section().public();
         /// Enables the call log of tenants with a portal.
-        pub calls: Option<CallsConfig> = CallsConfig::form().optional().public();
+        pub calls: Option<CallsConfig> = CallsConfig::form().optional().public().alike(Alike::Presence);
         /// Enables usage records for billing.
-        pub usage: Option<UsageConfig> = UsageConfig::form().optional().public();
+        pub usage: Option<UsageConfig> = UsageConfig::form().optional().public().alike(Alike::Presence);
         /// Enables evidence of residency.
+        // A node that lacks it has a problem of its own kind, `evidence-missing`.
         pub evidence: Option<EvidenceConfig> = EvidenceConfig::form().optional().public();
         /// Enables the region's archive.
         pub archive: Option<Box<ArchiveConfig>> = ArchiveConfig::form()
             .check(archive::check)
             .then(|_, _, archive| Some(Box::new(archive)))
             .optional()
-            .public();
+            .public()
+            .alike(Alike::Presence);
         /// Where events about tenants are sent.
         pub webhooks: WebhooksConfig = WebhooksConfig::form().section().public();
         /// Enables the export to OpenTelemetry. `OTEL_*` variables override the defaults.
@@ -146,6 +150,8 @@ keys! {
         let places: SettingLocations = SettingLocations::of;
         /// What a bug report shows of the settings.
         let redacted: RedactedSettings = RedactedSettings::of;
+        /// The settings in a form that can be compared.
+        let values: SettingValues = SettingValues::of;
     }
 }
 
@@ -154,7 +160,7 @@ keys! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct LogConfig {
         /// The lowest severity that is logged.
-        pub level: LogLevel = one_of(LEVELS).or(LogLevel::Info).public();
+        pub level: LogLevel = one_of(LEVELS).or(LogLevel::Info).public().reloaded();
         /// The format of each line.
         pub format: LogFormat = one_of(FORMATS).or(LogFormat::Text).public();
     }
@@ -284,6 +290,7 @@ impl NodeConfig {
                 .chain(https)
                 .chain(self.ingress.named_addresses())
                 .chain(self.ingress.tcp.iter().copied())
+                .chain(self.admin.tenant_api)
                 .chain(self.metrics.listen)
                 .chain(self.waf.engines.iter().copied())
                 .collect(),

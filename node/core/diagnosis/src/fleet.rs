@@ -9,7 +9,7 @@ use graticule_node_api::{Finding, Reported};
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::reports::Reports;
 use crate::words::listed;
-use crate::{evidence, links, nodes, slow_regions, tenants};
+use crate::{evidence, links, nodes, settings, slow_regions, tenants};
 
 /// Returns the worst 200 problems of the fleet, with their ranks.
 pub fn diagnose(reports: &Reports) -> Vec<Finding> {
@@ -17,6 +17,7 @@ pub fn diagnose(reports: &Reports) -> Vec<Finding> {
     findings.extend(unreported_backends(reports, &findings));
     findings.extend(nodes::findings(reports));
     findings.extend(evidence::missing(reports));
+    findings.extend(settings::differences(reports));
     findings.extend(links::findings(reports));
     findings.extend(slow_regions::findings(&reports.traffic));
     findings.extend(tenants::findings(reports, &findings));

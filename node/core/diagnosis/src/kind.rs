@@ -118,6 +118,10 @@ kinds! {
         "Repair the node's time service, and let the node start only once its clock is set.";
     EvidenceMissing: "evidence-missing", "evidence-missing",
         "Add `[evidence]` to the node.toml of these nodes, and restart them one at a time.";
+    SettingsDiffer: "settings-differ", "settings-differ",
+        "Compare the setting in the node.toml of these nodes with that of the others, and make them alike.";
+    RestartNeeded: "restart-needed", "restart-needed",
+        "Restart these nodes one at a time, or undo the change of their node.toml.";
     KeyLost: "key-lost", "uploaded-key-lost",
         "Start a node that has the key, upload the certificate again, or remove the upload.";
     CertificateExpires: "certificate-expires", "certificate-expires",

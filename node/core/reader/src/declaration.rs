@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use super::diagnostics::{Diagnostics, Located};
-use super::shape::{Notes, Shape};
+use super::shape::{Alike, Notes, Shape};
 use super::table_reader::Table;
 use super::toml_tree::Node;
 use super::value_readers;
@@ -112,7 +112,7 @@ pub trait Form<T>: Clone {
 
     /// Declares a table that is read as an empty one if it is absent, so that its keys have their defaults.
     fn section(self) -> Declaration<Self, T, Option<T>> {
-        Declaration { is_section: true, ..self.optional() }
+        Declaration { notes: Notes { is_section: true, ..Notes::default() }, ..self.optional() }
     }
 }
 
@@ -165,13 +165,12 @@ pub struct Declaration<F, T, O> {
     present: fn(Located<T>) -> O,
     /// Returns the default that `absent` has, if any.
     default: fn(&O) -> Option<&T>,
-    is_section: bool,
     notes: Notes,
 }
 
 impl<F: Form<T>, T, O> Declaration<F, T, O> {
     fn new(form: F, absent: O, present: fn(Located<T>) -> O) -> Self {
-        Self { form, absent, present, default: |_| None, is_section: false, notes: Notes::default() }
+        Self { form, absent, present, default: |_| None, notes: Notes::default() }
     }
 
     /// Reports the key if it is absent. The error suggests `example`, in TOML syntax.
@@ -211,6 +210,18 @@ impl<F: Form<T>, T, O> Declaration<F, T, O> {
         self
     }
 
+    /// Lets `graticule status` name the nodes that differ from the others in a setting.
+    pub fn alike(mut self, alike: Alike) -> Self {
+        self.notes.alike = Some(alike);
+        self
+    }
+
+    /// States that a running node applies a change of this setting, or of any key of its table.
+    pub fn reloaded(mut self) -> Self {
+        self.notes.is_reloaded = true;
+        self
+    }
+
     /// Keeps `"7d"` from becoming `"168h"` before a document is read, because released digests have it as written.
     pub fn keep_spelling(mut self) -> Self {
         self.notes.keeps_spelling = true;
@@ -221,7 +232,7 @@ impl<F: Form<T>, T, O> Declaration<F, T, O> {
     pub fn read(self, table: &Table<'_>, name: &str) -> O {
         let node = match table.entry(name) {
             Some(entry) => &entry.node,
-            None if self.is_section => &Node::empty_table(table.location),
+            None if self.notes.is_section => &Node::empty_table(table.location),
             None => {
                 if self.notes.is_required {
                     table.report_missing(name);

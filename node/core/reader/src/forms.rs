@@ -14,6 +14,7 @@ pub use super::declaration::Form;
 use super::declaration::form;
 use super::diagnostics::{Diagnostics, Located};
 use super::network_readers::network;
+pub use super::shape::Alike;
 use super::shape::{Key, Shape, spelled};
 use super::toml_tree::Node;
 use super::value_readers;

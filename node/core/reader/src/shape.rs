@@ -40,12 +40,13 @@ pub struct Shape {
     pub(crate) max: Option<usize>,
     /// A regular expression for the names of members.
     pub(crate) names: Option<&'static str>,
-    pub(crate) default: Option<Json>,
+    pub default: Option<Json>,
     pub notes: Notes,
 }
 
 /// What a declaration says about its key. The methods of [`Declaration`](crate::declaration::Declaration) explain each.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a key")]
 pub struct Notes {
     pub(crate) is_required: bool,
     pub(crate) example: Option<&'static str>,
@@ -54,6 +55,20 @@ pub struct Notes {
     pub since: Option<u32>,
     pub is_public: bool,
     pub keeps_spelling: bool,
+    pub is_section: bool,
+    pub is_reloaded: bool,
+    pub alike: Option<Alike>,
+}
+
+/// What the nodes of a fleet should have in common in a setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Alike {
+    /// All nodes have the setting or none, each with a value of its own.
+    Presence,
+    /// All nodes that have its table have the same value.
+    Value,
+    /// Like `Value`, but each region has its own.
+    ValueInRegion,
 }
 
 impl Key {

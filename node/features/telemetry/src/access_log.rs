@@ -2,21 +2,26 @@
 //! else.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_state::{AccessLogBuffer, LogMessage};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-/// The access log of a node.
+/// The access log of a node. It also exists while it is off, so that a reload can turn it on.
 #[derive(Debug)]
 pub struct AccessLog {
+    disk: Arc<dyn Disk>,
+    /// `None` while it is off. The writer follows this, even if its queue is full.
+    path: watch::Sender<Option<PathBuf>>,
+    /// Tells the workers whether there is a path.
+    is_on: Arc<AtomicBool>,
     batches: Sender<LogMessage>,
     counts: Arc<LogCounts>,
     ended: oneshot::Receiver<()>,
@@ -47,8 +52,12 @@ impl AccessLog {
     /// Opens the file and starts its writer: on a thread of its own, or on this one where writes never
     /// block. A full or read-only disk is not an error: the writer opens the file as soon as that is
     /// possible.
-    pub fn start(world: &World, path: PathBuf, threads: Threads) -> io::Result<Self> {
-        let writer = Writer::open(Arc::clone(&world.disk), path)?;
+    pub fn start(world: &World, path: Option<PathBuf>, threads: Threads) -> io::Result<Self> {
+        let disk = Arc::clone(&world.disk);
+        let is_on = Arc::new(AtomicBool::new(path.is_some()));
+        let (path, paths) = watch::channel(path);
+        let mut writer = Writer::new(Arc::clone(&disk), paths);
+        writer.open()?;
         let counts = Arc::clone(&writer.counts);
         let (batches, received) = mpsc::channel(BATCHES_MAX);
         let (ending, ended) = oneshot::channel();
@@ -60,12 +69,30 @@ impl AccessLog {
             }
             Threads::This => Some(task::spawn("access log", writer.run(received, ending))),
         };
-        Ok(Self { batches, counts, ended, _task: task })
+        Ok(Self { disk, path, is_on, batches, counts, ended, _task: task })
+    }
+
+    /// Continues in another file, or turns the log off. Changes nothing if a start would fail with that file.
+    pub fn set_path(&self, path: Option<&Path>) -> io::Result<()> {
+        if self.path.borrow().as_deref() == path {
+            return Ok(());
+        }
+        if let Some(Err(error)) = path.map(|path| self.disk.append(path))
+            && !is_temporary(&error)
+        {
+            return Err(error);
+        }
+        self.path.send_replace(path.map(Path::to_owned));
+        self.is_on.store(path.is_some(), Ordering::Relaxed);
+        // This wakes the writer, so that it releases the old file. If its queue is full, it is awake.
+        let _ = self.batches.try_send(LogMessage::Lines { text: Arc::default(), count: 0 });
+        Ok(())
     }
 
     /// Returns the queue for the lines of one worker.
     pub fn buffer(&self) -> AccessLogBuffer {
         AccessLogBuffer::new(self.batches.clone(), Arc::clone(&self.counts.dropped))
+            .switched_by(Arc::clone(&self.is_on))
     }
 
     pub fn counts(&self) -> Arc<LogCounts> {
@@ -92,7 +119,9 @@ impl AccessLog {
 
 struct Writer {
     disk: Arc<dyn Disk>,
-    path: PathBuf,
+    paths: watch::Receiver<Option<PathBuf>>,
+    /// The path of `file`, or `None` while the log is off.
+    path: Option<PathBuf>,
     file: Box<dyn Write + Send>,
     counts: Arc<LogCounts>,
     failing: bool,
@@ -101,15 +130,25 @@ struct Writer {
 }
 
 impl Writer {
-    fn open(disk: Arc<dyn Disk>, path: PathBuf) -> io::Result<Self> {
-        let (file, failing) = match disk.append(&path) {
+    fn new(disk: Arc<dyn Disk>, paths: watch::Receiver<Option<PathBuf>>) -> Self {
+        Self { disk, paths, path: None, file: no_file(), counts: Arc::default(), failing: false, torn: false }
+    }
+
+    /// Closes the file, and opens the one that is configured now. After a failure, each write tries again.
+    fn open(&mut self) -> io::Result<()> {
+        self.path.clone_from(&self.paths.borrow());
+        self.file = no_file();
+        self.torn = false;
+        let Some(path) = &self.path else { return Ok(()) };
+        let opened = self.disk.append(path);
+        self.failing = opened.is_err();
+        match opened {
             Err(error) if is_temporary(&error) => {
                 tracing::error!(path = %path.display(), %error, "cannot open the access log; dropping lines");
-                (Box::new(io::Cursor::new([])) as Box<dyn Write + Send>, true)
             }
-            opened => (opened?, false),
-        };
-        Ok(Self { disk, path, file, counts: Arc::default(), failing, torn: false })
+            opened => self.file = opened?,
+        }
+        Ok(())
     }
 
     /// Handles messages until all senders are gone, and then notifies `ending`.
@@ -129,17 +168,23 @@ impl Writer {
     }
 
     fn take(&mut self, message: LogMessage) {
+        let has_moved = *self.paths.borrow() != self.path;
+        if has_moved && let Err(error) = self.open() {
+            tracing::error!(%error, "cannot open the new access log; dropping lines");
+        }
+        let Some(path) = self.path.clone() else { return };
         match message {
-            LogMessage::Lines { text, count } => self.write(&text, count),
-            LogMessage::Reopen => self.reopen(),
+            LogMessage::Lines { count: 0, .. } => {}
+            LogMessage::Lines { text, count } => self.write(&path, &text, count),
+            LogMessage::Reopen => self.reopen(&path),
         }
     }
 
-    fn write(&mut self, text: &[u8], count: u32) {
+    fn write(&mut self, path: &Path, text: &[u8], count: u32) {
         // A failure to open the file is not logged for each batch: the result of the write below is
         // logged when it changes.
         if self.failing
-            && let Ok(file) = self.disk.append(&self.path)
+            && let Ok(file) = self.disk.append(path)
         {
             self.file = file;
         }
@@ -149,18 +194,18 @@ impl Writer {
         let failed = rest.split(|byte| *byte == b'\n').skip(1).count() as u64;
         self.counts.written.fetch_add(u64::from(count).saturating_sub(failed), Ordering::Relaxed);
         self.counts.failed.fetch_add(failed, Ordering::Relaxed);
-        self.note_result(written);
+        self.note_result(path, written);
     }
 
     /// Logs when writes begin to fail, and when they succeed again.
-    fn note_result(&mut self, written: io::Result<()>) {
+    fn note_result(&mut self, path: &Path, written: io::Result<()>) {
         match written {
             Err(error) if !self.failing => {
-                tracing::error!(path = %self.path.display(), %error, "cannot write the access log; lines are lost");
+                tracing::error!(path = %path.display(), %error, "cannot write the access log; lines are lost");
                 self.failing = true;
             }
             Ok(()) if self.failing => {
-                tracing::info!(path = %self.path.display(), "access log can be written again");
+                tracing::info!(path = %path.display(), "access log can be written again");
                 self.failing = false;
             }
             _ => {}
@@ -194,19 +239,24 @@ impl Writer {
         Ok(())
     }
 
-    fn reopen(&mut self) {
+    fn reopen(&mut self, path: &Path) {
         // If this fails, the line is ended before the next one.
         let _ = self.end_torn_line();
-        match self.disk.append(&self.path) {
+        match self.disk.append(path) {
             Ok(file) => {
                 self.file = file;
-                tracing::info!(path = %self.path.display(), "access log reopened");
+                tracing::info!(path = %path.display(), "access log reopened");
             }
             Err(error) => {
-                tracing::error!(path = %self.path.display(), %error, "cannot reopen the access log; writing to the old file");
+                tracing::error!(path = %path.display(), %error, "cannot reopen the access log; writing to the old file");
             }
         }
     }
+}
+
+/// Returns a file to which every write fails.
+fn no_file() -> Box<dyn Write + Send> {
+    Box::new(io::Cursor::new([]))
 }
 
 /// Returns whether the file can be opened once an operator frees space on the disk or mounts it again.

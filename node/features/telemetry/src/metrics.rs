@@ -60,7 +60,7 @@ pub struct MetricsSources {
     /// The history of documents, if the node takes part in it.
     pub history: Option<HistoryHandle>,
     /// The counters of the access log, if there is one.
-    pub access_log: Option<Arc<LogCounts>>,
+    pub access_log: Arc<LogCounts>,
     pub calls: Option<Arc<CallLog>>,
     pub export: ExportCounters,
     /// How long tasks block the control runtime.
@@ -266,10 +266,8 @@ impl Metrics {
                 page.samples("result", counts.results());
             }
         }
-        if let Some(log) = &self.sources.access_log {
-            page.counters("graticule_access_log_lines_total", "Lines of the access log, by result.");
-            page.samples("result", log.results());
-        }
+        page.counters("graticule_access_log_lines_total", "Lines of the access log, by result.");
+        page.samples("result", self.sources.access_log.results());
     }
 }
 

@@ -320,7 +320,8 @@ impl Certificates {
         }
     }
 
-    fn find_without_uploads(
+    /// Returns the certificate for a server name from the files or from ACME.
+    pub fn find_without_uploads(
         &self,
         listener: Option<ListenerName>,
         server_name: Option<&str>,

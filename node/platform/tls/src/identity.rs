@@ -23,6 +23,7 @@ use graticule_node_mesh::framing::ALPN;
 use graticule_node_runtime::world::World;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
 
 mod authorities;
 pub mod ca;
@@ -147,6 +148,11 @@ impl Identity {
     /// Returns the names in the node's certificate.
     pub fn own(&self) -> PeerIdentity {
         self.0.current.load().own.clone()
+    }
+
+    /// Returns the certificate in use with its key, for a listener outside of the mesh.
+    pub fn certified_key(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.0.current.load().certified)
     }
 
     /// Returns when the certificate in use expires, or an issuer that it depends on.

@@ -23,7 +23,7 @@ use super::snapshots::{ActivePolicy, SnapshotCache};
 /// Outputs for one worker's finished requests, in addition to counters.
 #[derive(Debug, Default)]
 pub struct Recorders {
-    /// The access log, if it is enabled.
+    /// The access log, which a reload can turn on and off.
     pub access_log: Option<AccessLogBuffer>,
     /// The exported spans, if tracing is enabled.
     pub traces: Option<SpanSender>,
@@ -67,8 +67,19 @@ impl RequestRecorder {
         }
     }
 
+    /// Returns the access log while it is on.
     pub(super) fn access_log(&self) -> Option<&AccessLogBuffer> {
-        self.outputs.access_log.as_ref()
+        self.outputs.access_log.as_ref().filter(|buffer| buffer.is_on())
+    }
+
+    /// Also flushes an access log that is off, so that no line waits for the next file.
+    pub(super) fn flush(&self) {
+        if let Some(buffer) = &self.outputs.access_log {
+            buffer.flush();
+        }
+        if let Some(buffer) = &self.outputs.calls {
+            buffer.flush();
+        }
     }
 
     pub(super) fn calls(&self) -> Option<&CallBuffer> {
@@ -85,14 +96,14 @@ impl RequestRecorder {
 
     /// Returns whether requests that end at `now` are logged or watched.
     pub(super) fn is_recording(&self, now: Moment) -> bool {
-        self.outputs.access_log.is_some()
+        self.access_log().is_some()
             || self.outputs.logs.is_some()
             || self.shared.request_tails.is_watched(now)
     }
 
     /// Writes an entry to the access log, and to the consumers that watch requests.
     pub(super) fn write(&self, entry: &Entry<'_>, now: Moment) {
-        if let Some(buffer) = &self.outputs.access_log {
+        if let Some(buffer) = self.access_log() {
             buffer.write(entry);
         }
         self.shared.request_tails.record(entry, now);

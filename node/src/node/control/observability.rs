@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::{self as admin, AdminState, ApiAccess, MetricsPage, NodeToken};
+use arc_swap::ArcSwap;
+use graticule_node_admin::{self as admin, AdminState, ApiAccess, MetricsPage, NodeToken, ReportedSettings};
 use graticule_node_runtime::task::{Background, Polls, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_telemetry::{Export, ExportSources, Exporter, Metrics, MetricsSources};
@@ -32,7 +33,7 @@ pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls
         identity: resources.identity.clone(),
         certificates: resources.certificates.clone(),
         history: fleet.history.clone(),
-        access_log: setup.access_log.clone(),
+        access_log: Arc::clone(&setup.access_log),
         calls: setup.calls.clone(),
         export: setup.export.as_ref().map(Export::counters).unwrap_or_default(),
         polls,
@@ -69,8 +70,10 @@ pub(super) fn admin_state(
     let directory =
         graticule_node_control::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
     let node_state = Arc::clone(shared);
-    let needs_token = config.admin.tokens.is_empty() && !config.admin.open;
-    let node_token = needs_token.then(|| NodeToken::create(&world.disk, &config.data, setup.addresses.admin));
+    // A reload that removes the last token must not leave the API open.
+    let new_token = if config.admin.tokens.is_empty() { NodeToken::create } else { NodeToken::deferred };
+    let node_token =
+        (!config.admin.open).then(|| new_token(&world.disk, &config.data, setup.addresses.admin));
     Arc::new(AdminState {
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
@@ -83,7 +86,7 @@ pub(super) fn admin_state(
         https: setup.addresses.https,
         http3: if config.ingress.http3 { setup.addresses.https } else { None },
         documents: admin::DocumentDirectory { path: config.documents.clone(), disk: Arc::clone(&world.disk) },
-        settings: Arc::new(config.redacted.clone()),
+        settings: ArcSwap::from_pointee(ReportedSettings::of(config)),
         problem_metrics: Arc::clone(&metrics.problems),
         data: setup.resources.data.clone(),
         starts: Arc::clone(&setup.starts),

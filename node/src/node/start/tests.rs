@@ -173,6 +173,7 @@ fn address_in_use_is_reported() {
         let text = failure(NodeConfig {
             admin: graticule_node_config::config::AdminConfig {
                 listen: taken,
+                tenant_api: None,
                 certificates: None,
                 tokens: Vec::new(),
                 open: false,

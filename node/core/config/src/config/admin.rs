@@ -20,15 +20,20 @@ keys! {
     pub struct AdminConfig {
         /// The address and port of the admin API.
         pub listen: SocketAddr = string(address).or_text(([127, 0, 0, 1], 9901).into()).public();
+        /// The address and port of a listener that serves only the tenant API, over TLS.
+        pub tenant_api: Option<SocketAddr> = string(address).optional().public().alike(Alike::Presence);
         /// A directory of certificates, which enables TLS.
         pub certificates: Option<PathBuf> = string(path).optional();
         /// Entries from `graticule token`. Without any, the node makes one for its own user.
-        pub tokens: Vec<AdminToken> =
-            custom(tokens, || tables(TOKENS_MAX, AdminToken::KEYS)).or_default().public();
+        pub tokens: Vec<AdminToken> = custom(tokens, || tables(TOKENS_MAX, AdminToken::KEYS))
+            .or_default()
+            .public()
+            .reloaded()
+            .alike(Alike::Value);
         /// Lets every process on the machine use the admin API without a token. Only on loopback.
         pub open: bool = boolean().or(false).public();
         /// The file with the key that signs changes made through the tenant API.
-        pub signing_key: Option<PathBuf> = string(path).optional();
+        pub signing_key: Option<PathBuf> = string(path).optional().alike(Alike::Presence);
     }
 }
 

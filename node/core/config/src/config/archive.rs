@@ -17,7 +17,8 @@ keys! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ArchiveConfig {
         /// `s3://BUCKET/PREFIX`, or the path of a directory.
-        pub location as "url": ArchiveLocation = string(location).required("\"s3://BUCKET/PREFIX\"");
+        pub location as "url": ArchiveLocation =
+            string(location).required("\"s3://BUCKET/PREFIX\"").alike(Alike::ValueInRegion);
         /// The file with the region's secret, which encrypts all objects.
         pub secret_file: PathBuf = string(path).required("\"archive.secret\"");
         /// The URL of an S3-compatible service.

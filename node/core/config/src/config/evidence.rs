@@ -9,6 +9,7 @@ keys! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct EvidenceConfig {
         /// How long records are kept.
-        pub retention: Duration = duration(days(62)..=days(3_660)).or(days(400)).public();
+        pub retention: Duration =
+            duration(days(62)..=days(3_660)).or(days(400)).public().alike(Alike::Value);
     }
 }

@@ -14,7 +14,8 @@ keys! {
         /// The public keys that may sign every document.
         pub root: Vec<SignerKey> = values(16, parsed::<SignerKey>())
             .check(|diagnostics, node, keys| check_keys(diagnostics, node, keys))
-            .required("[\"ed25519:..\"]");
+            .required("[\"ed25519:..\"]")
+            .alike(Alike::Value);
         /// The time of each stage of a rollout.
         pub stage_time: Duration = duration(STAGE_TIME_MIN..=STAGE_TIME_MAX).or(seconds(10)).public();
         /// Replaces lost voters automatically.

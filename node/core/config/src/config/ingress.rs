@@ -31,7 +31,7 @@ keys! {
         /// The address and port for cleartext HTTP.
         pub http: SocketAddr = string(address).or_text(HTTP_DEFAULT).public();
         /// The address and port for HTTPS, such as `:443`.
-        fn https: Option<SocketAddr> = string(address).optional().public();
+        fn https: Option<SocketAddr> = string(address).optional().public().alike(Alike::Presence);
         /// The directory of server certificates. Needs `https`.
         fn certificates: Option<PathBuf> = string(path).optional();
         /// The address of the HTTPS listener, and the directory of its certificates if it has one.

@@ -91,13 +91,14 @@ impl NodeConfig {
         if self.ingress.dns.is_empty() { 0 } else { self.ingress.limits.dns_connections_max }
     }
 
-    /// Counts the workers' own sockets, and the connections to WAF engines.
+    /// Counts the workers' own sockets, and the connections to WAF engines and of the tenant API's listener.
     fn fixed_descriptors(&self, workers: u64) -> u64 {
         let listeners = (self.ingress.named_addresses().count()
             + self.ingress.tcp.len()
             + 2 * self.ingress.dns.len()) as u64;
         let inspections = self.waf.engines.len() as u64 * self.waf.requests_max.map_or(workers, u64::from);
-        workers * (DESCRIPTORS_PER_WORKER + listeners) + inspections
+        let callers = if self.admin.tenant_api.is_some() { TENANT_API_DESCRIPTORS } else { 0 };
+        workers * (DESCRIPTORS_PER_WORKER + listeners) + inspections + callers
     }
 }
 
@@ -115,5 +116,6 @@ const ENCODER_BYTES_MAX: u64 = 3 << 20;
 const RESERVE_MIN: u64 = 384;
 /// Also for 1,024 concurrent health checks, and for lookups, registries and issuers.
 const RESERVE_MAX: u64 = 2_048;
+const TENANT_API_DESCRIPTORS: u64 = 128;
 /// For its runtime, its listeners for HTTP, and its UDP sockets.
 const DESCRIPTORS_PER_WORKER: u64 = 12;

@@ -13,6 +13,7 @@ use super::*;
 mod documentation;
 mod process_limits;
 mod ranges;
+mod setting_values;
 
 const ROOT_KEY: &str = "ed25519:0000000000000000000000000000000000000000000000000000000000000000";
 /// The smallest valid configuration.

@@ -313,6 +313,50 @@ fn node_without_evidence_is_a_problem_only_if_another_has_it() {
     assert_eq!(findings[0].nodes, ["eu-1"], "nodes that do not say are not named");
 }
 
+/// Returns a fleet whose nodes `ap-1`, `eu-1`, `eu-2` and `us-1` have these fingerprints of a setting.
+fn with_setting(setting: &str, fingerprints: [Option<&str>; 4]) -> Reports {
+    let mut reports = healthy();
+    for (status, fingerprint) in reports.status.iter_mut().zip(fingerprints) {
+        status.item.fleet_settings.insert(setting.to_owned(), fingerprint.map(str::to_owned));
+    }
+    reports
+}
+
+#[test]
+fn nodes_that_lack_a_setting_or_have_a_rare_value_are_named() {
+    assert_eq!(diagnose(&with_setting("archive", [None; 4])), []);
+    assert_eq!(diagnose(&with_setting("archive", [Some(""); 4])), []);
+
+    let findings = diagnose(&with_setting("archive", [None, Some(""), None, None]));
+    assert_eq!(keys(&findings), ["settings-differ/archive"]);
+    assert_eq!(findings[0].severity, "warning");
+    assert_eq!(findings[0].nodes, ["ap-1", "eu-2", "us-1"], "also if they are the majority");
+
+    let findings = diagnose(&with_setting("admin.tokens", [Some("a"), Some("a"), Some("b"), Some("a")]));
+    assert_eq!((&*findings[0].severity, &*findings[0].summary), ("notice", "`admin.tokens` differs at eu-2"));
+}
+
+#[test]
+fn rolling_upgrade_is_no_difference_of_settings() {
+    let mut reports = with_setting("usage", [None, None, Some(""), Some("")]);
+    reports.status[0].item.fleet_settings.clear();
+    reports.nodes[1].software = "earlier".to_owned();
+    assert_eq!(diagnose(&reports), []);
+}
+
+#[test]
+fn setting_of_a_region_is_compared_only_there() {
+    let found = |fingerprints| {
+        let mut reports = with_setting("archive.url", fingerprints);
+        for status in &mut reports.status {
+            status.item.region_settings = std::mem::take(&mut status.item.fleet_settings);
+        }
+        keys(&diagnose(&reports))
+    };
+    assert_eq!(found([Some("a"), Some("e"), Some("e"), Some("u")]), [""; 0]);
+    assert_eq!(found([Some("a"), Some("e"), Some("u"), Some("u")]), ["settings-differ/archive.url in eu"]);
+}
+
 #[test]
 fn series_name_what_is_affected_but_not_who_has_noticed() {
     let mut reports = healthy();

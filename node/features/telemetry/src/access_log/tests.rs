@@ -1,6 +1,5 @@
 //! Tests of the access log's file.
 
-use std::path::Path;
 use std::sync::Mutex;
 
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
@@ -35,7 +34,7 @@ fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("access.log");
         let moved = directory.path().join("access.log.1");
-        let log = AccessLog::start(&World::system(), path.clone(), Threads::Own).unwrap();
+        let log = AccessLog::start(&World::system(), Some(path.clone()), Threads::Own).unwrap();
         let buffer = log.buffer();
         let counts = log.counts();
         line(&buffer, "first");
@@ -56,10 +55,36 @@ fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
 }
 
 #[test]
+fn log_is_turned_on_moved_and_turned_off_but_not_moved_to_an_unusable_file() {
+    run(async {
+        let directory = tempfile::tempdir().unwrap();
+        let [first, second, missing] =
+            ["1.log", "2.log", "missing/3.log"].map(|name| directory.path().join(name));
+        let log = AccessLog::start(&World::system(), None, Threads::Own).unwrap();
+        let buffer = log.buffer();
+        let counts = log.counts();
+        assert!(!buffer.is_on());
+        for (written, path) in [(1, &first), (2, &second)] {
+            log.set_path(Some(path)).unwrap();
+            assert!(log.set_path(Some(&missing)).is_err() && buffer.is_on());
+            line(&buffer, "node");
+            eventually("the line is written", || counts.written.load(Ordering::Relaxed) == written).await;
+        }
+        log.set_path(None).unwrap();
+        assert!(!buffer.is_on());
+        line(&buffer, "late");
+        drop(buffer);
+        log.finish().await;
+        let lines = [first, second].map(|path| std::fs::read_to_string(path).unwrap().lines().count());
+        assert_eq!(lines, [1, 1]);
+    });
+}
+
+#[test]
 fn start_fails_if_file_cannot_be_opened() {
     let directory = tempfile::tempdir().unwrap();
     let missing = directory.path().join("missing/access.log");
-    let error = AccessLog::start(&World::system(), missing, Threads::Own).unwrap_err();
+    let error = AccessLog::start(&World::system(), Some(missing), Threads::Own).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
 }
 
@@ -117,7 +142,7 @@ fn incomplete_line_on_full_disk_does_not_corrupt_others() {
         let disk = Small::default();
         let capacity = |bytes| disk.0.lock().unwrap().1 = bytes;
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };
-        let log = AccessLog::start(&world, "log".into(), Threads::Own).unwrap();
+        let log = AccessLog::start(&world, Some("log".into()), Threads::Own).unwrap();
         let buffer = log.buffer();
         let counts = log.counts();
         let results = || counts.results().map(|(_, count)| count);

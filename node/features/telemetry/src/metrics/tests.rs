@@ -37,7 +37,7 @@ pub(crate) async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Met
         identity: pair().await.node.identity.clone(),
         certificates: None,
         history: None,
-        access_log: Some(Arc::default()),
+        access_log: Arc::default(),
         export: ExportCounters {
             spans: Some(Arc::default()),
             lines: Some(Arc::default()),

@@ -75,7 +75,7 @@ impl TestNode {
             identity: pair().await.node.identity.clone(),
             certificates: None,
             history: None,
-            access_log: None,
+            access_log: Arc::default(),
             export: export.counters(),
             polls: Arc::new(Polls::new(World::system().clock)),
             clock: World::system().clock,

@@ -105,6 +105,9 @@ impl Authority {
         let period = Period::new(valid_days, now)?.within(&self.period);
         let mut params = params(node.as_str(), &node_uri(&self.mesh, region, node), serial()?)?;
         period.write(&mut params);
+        // Peers check only the URI. Callers of `admin.tenant_api` need a host name.
+        let host = Ia5String::try_from(node.as_str()).map_err(IdentityError::library)?;
+        params.subject_alt_names.insert(0, SanType::DnsName(host));
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
