@@ -13,6 +13,11 @@ output "admin" {
   value       = module.fleet.admin
 }
 
+output "tenant_api" {
+  description = "With the input `tenant_api`, how your app reaches each node."
+  value       = module.fleet.tenant_api
+}
+
 output "fleet_document" {
   description = "The text of fleet.toml."
   value       = module.fleet.fleet_document

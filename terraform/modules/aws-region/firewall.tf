@@ -86,6 +86,19 @@ resource "aws_vpc_security_group_ingress_rule" "metrics" {
   tags              = local.plain_tags
 }
 
+resource "aws_vpc_security_group_ingress_rule" "tenant_api" {
+  for_each = toset(flatten(var.tenant_api[*].networks))
+
+  region            = var.location
+  security_group_id = aws_security_group.node.id
+  description       = "Callers of the tenant API"
+  ip_protocol       = "tcp"
+  from_port         = var.tenant_api.port
+  to_port           = var.tenant_api.port
+  cidr_ipv4         = each.value
+  tags              = local.plain_tags
+}
+
 resource "aws_vpc_security_group_ingress_rule" "clients" {
   for_each = local.client_rules
 

@@ -220,3 +220,14 @@ variable "archive" {
     error_message = "A machine has one role, and each new bucket comes with its own. Remove instance_profile and attach its policies to that role, or create the bucket yourself."
   }
 }
+
+variable "tenant_api" {
+  description = "The TCP port of the nodes' listener for the tenant API, and the IPv4 networks that may call it."
+  type        = object({ port = number, networks = set(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for network in flatten(var.tenant_api[*].networks) : can(cidrnetmask(network))])
+    error_message = "Name IPv4 networks, such as 192.0.2.7/32."
+  }
+}

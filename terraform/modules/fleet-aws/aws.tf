@@ -34,6 +34,7 @@ module "aws" {
   instance_profile    = var.instance_profile
   https_health_checks = var.https_health_checks
   metrics             = local.metrics
+  tenant_api          = local.tenant_api_rule
   tags                = var.tags
 
   find_balanced_addresses = var.name_servers != null

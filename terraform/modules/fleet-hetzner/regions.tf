@@ -19,6 +19,7 @@ module "hetzner" {
 
   load_balancer_type = each.value.load_balancer_type
   metrics            = local.metrics
+  tenant_api         = local.tenant_api_rule
   labels             = var.tags
 
   nodes = {

@@ -45,7 +45,16 @@ module "metrics" {
   defaults = { port = 9902 }
 }
 
+module "tenant_api" {
+  source = "../attributes"
+
+  name     = "tenant_api"
+  objects  = var.tenant_api[*]
+  defaults = { port = 9443, networks = ["0.0.0.0/0"], token_file = null }
+}
+
 locals {
   certificates = one(module.certificates.list)
   metrics      = one(module.metrics.list)
+  tenant_api   = one(module.tenant_api.list)
 }

@@ -32,6 +32,15 @@ locals {
   ready_path     = "/.graticule/ready"
   metrics_listen = one(formatlist("0.0.0.0:%d", local.metrics[*].port))
 
+  tenant_api_listen = one(formatlist("0.0.0.0:%d", local.tenant_api[*].port))
+  tenant_api_rule   = one([for api in local.tenant_api[*] : { port = api.port, networks = api.networks }])
+
+  # The state and the nodes get only the hash of the app's token.
+  admin_tokens = flatten([var.admin_tokens, [
+    for api in local.tenant_api[*] : { name = "tenant-api", role = "tenants", sha256 = sha256(trimspace(file(api.token_file))) }
+    if api.token_file != null
+  ]])
+
   readiness_urls = {
     for name, region in local.regions : name => "http://${local.infrastructure[name].load_balancer.address}${local.ready_path}" if region.load_balancer
   }
@@ -82,8 +91,10 @@ module "config" {
 
   access_log     = var.access_log
   waf            = var.waf
-  admin_tokens   = var.admin_tokens
+  admin_tokens   = local.admin_tokens
   metrics_listen = local.metrics_listen
+
+  tenant_api_listen = local.tenant_api_listen
 
   ingress = {
     https          = local.https ? "0.0.0.0:443" : null
@@ -111,8 +122,10 @@ module "sample_config" {
   archive        = try(values(module.archives.settings)[0], null)
   access_log     = var.access_log
   waf            = var.waf
-  admin_tokens   = var.admin_tokens
+  admin_tokens   = local.admin_tokens
   metrics_listen = local.metrics_listen
+
+  tenant_api_listen = local.tenant_api_listen
 
   ingress = {
     https        = local.https ? "0.0.0.0:443" : null

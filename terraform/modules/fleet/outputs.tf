@@ -51,6 +51,14 @@ output "metrics_targets" {
   value       = { for name, address in local.addresses : name => "${address}:${local.metrics.port}" if local.metrics != null }
 }
 
+output "tenant_api" {
+  description = "With `tenant_api`, each node's `url`, and the public `address` for the host of that URL. Trust `authority`."
+  value = {
+    for name, address in local.addresses : name => { url = "https://${name}:${local.tenant_api.port}", address = address }
+    if local.tenant_api != null
+  }
+}
+
 output "authority" {
   description = "The certificate of the issuing authority, as PEM."
   value       = local.issuer

@@ -295,6 +295,36 @@ variable "metrics" {
   }
 }
 
+variable "tenant_api" {
+  description = <<-TEXT
+    Serves only the tenant API over HTTPS at `port` of each node, and opens that to the IPv4 `networks`. `token_file` is a file on
+    this machine with your app's token, which gets the name `tenant-api` and the role `tenants`.
+  TEXT
+  type        = any
+  default     = null
+
+  validation {
+    condition = alltrue([
+      for port in [for api in var.tenant_api[*] : try(coalesce(api.port), 9443)] :
+      port >= 1 && port <= 65535 && port % 1 == 0 && !contains(concat([22, 53, 80, 443, 9901], local.metrics[*].port, tolist(var.tcp_ports)), tonumber(port))
+    ])
+    error_message = "The port must be 1 to 65535, and not 22, 53, 80, 443, 9901, that of metrics or one of tcp_ports."
+  }
+
+  validation {
+    condition     = alltrue([for path in try([coalesce(var.tenant_api.token_file)], []) : can(regex("^[A-Za-z0-9_-]{32,}$", trimspace(file(path))))])
+    error_message = "token_file must contain a token of at least 32 letters and digits. Create it with `(umask 077; openssl rand -hex 32 > signup.token)`."
+  }
+
+  validation {
+    condition = var.tenant_api == null || alltrue([
+      for role in can(coalesce(var.tenant_api.token_file)) ? ["operator"] : ["operator", "tenants"] :
+      can(regex("role\\W+${role}", jsonencode([var.admin_tokens, var.node_settings])))
+    ])
+    error_message = "The tenant API needs token_file or another token of the role tenants, and the rollout then needs an operator's token in admin_tokens."
+  }
+}
+
 variable "access_log" {
   description = "Whether nodes write /var/log/graticule/access.log, which the package rotates."
   type        = bool

@@ -42,6 +42,18 @@ resource "hcloud_firewall" "this" {
   }
 
   dynamic "rule" {
+    for_each = chunklist(flatten(var.tenant_api[*].networks), 100)
+
+    content {
+      description = "Callers of the tenant API"
+      direction   = "in"
+      protocol    = "tcp"
+      port        = tostring(var.tenant_api.port)
+      source_ips  = rule.value
+    }
+  }
+
+  dynamic "rule" {
     for_each = var.name_server ? ["udp", "tcp"] : []
 
     content {

@@ -149,3 +149,14 @@ variable "metrics" {
     error_message = "Name IPv4 networks, such as 192.0.2.7/32, and not the whole internet: metrics need no token, and name tenants."
   }
 }
+
+variable "tenant_api" {
+  description = "The TCP port of the nodes' listener for the tenant API, and the IPv4 networks that may call it."
+  type        = object({ port = number, networks = set(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for network in flatten(var.tenant_api[*].networks) : can(cidrnetmask(network))])
+    error_message = "Name IPv4 networks, such as 192.0.2.7/32."
+  }
+}

@@ -60,7 +60,7 @@ locals {
       key         = var.certificates.key
       authorities = var.certificates.authorities
     }
-    admin      = { listen = local.admin_listen }
+    admin      = { listen = local.admin_listen, tenant_api = var.tenant_api_listen }
     history    = { root = var.root_keys }
     drain      = { delay = "${local.delay_seconds}s", deadline = "${local.deadline_seconds}s" }
     metrics    = var.metrics_listen == null || local.text_has_metrics ? null : { listen = var.metrics_listen }

@@ -336,6 +336,12 @@ variable "metrics_listen" {
   }
 }
 
+variable "tenant_api_listen" {
+  description = "ADDRESS:PORT of a listener that serves only the tenant API, over TLS and to tokens of the role `tenants`."
+  type        = string
+  default     = null
+}
+
 variable "access_log" {
   description = "Whether the node writes /var/log/graticule/access.log, which the package rotates."
   type        = bool

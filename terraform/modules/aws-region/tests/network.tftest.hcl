@@ -38,6 +38,7 @@ run "existing_vpc_is_left_alone" {
     instance_profile    = "edge"
     tags                = { team = "edge", Name = "ignored" }
     metrics             = { port = 9902, networks = ["10.1.0.0/16"] }
+    tenant_api          = { port = 9443, networks = ["192.0.2.0/24"] }
     https               = true
     https_health_checks = true
   }
@@ -60,6 +61,11 @@ run "existing_vpc_is_left_alone" {
   assert {
     condition     = [for rule in aws_vpc_security_group_ingress_rule.metrics : "${rule.cidr_ipv4} ${rule.from_port}-${rule.to_port}"] == ["10.1.0.0/16 9902-9902"]
     error_message = "Only the scrapers may reach the metrics port."
+  }
+
+  assert {
+    condition     = [for rule in aws_vpc_security_group_ingress_rule.tenant_api : "${rule.cidr_ipv4} ${rule.from_port}-${rule.to_port}"] == ["192.0.2.0/24 9443-9443"]
+    error_message = "Only the app may reach the tenant API."
   }
 
   assert {

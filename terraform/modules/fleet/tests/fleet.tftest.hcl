@@ -72,6 +72,43 @@ run "two_clouds" {
   }
 }
 
+run "tenant_api_needs_an_operator_for_the_rollout" {
+  command = plan
+
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    tenant_api   = { token_file = "${run.keys.directory}/admin.token" }
+  }
+
+  expect_failures = [var.tenant_api]
+}
+
+run "tenant_api_is_added" {
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    admin_tokens = [{ name = "terraform", role = "operator", sha256 = sha256("operator") }]
+    tenant_api   = { token_file = "${run.keys.directory}/admin.token" }
+  }
+
+  assert {
+    condition     = output.machines == run.two_clouds.machines && length(run.two_clouds.tenant_api) == 0
+    error_message = "The listener must be off by default, and must not replace machines."
+  }
+
+  assert {
+    condition = alltrue([
+      for line in ["tenant_api = \"0.0.0.0:9443\"", "role = \"tenants\"", sha256(trimspace(file(var.tenant_api.token_file)))] :
+      strcontains(module.config["us-1"].files["/etc/graticule/node.toml"], line)
+    ])
+    error_message = "Nodes must get the listener and the hash of the token."
+  }
+
+  assert {
+    condition     = output.tenant_api["eu-1"].url == "https://eu-1:9443" && output.tenant_api["eu-1"].address == output.addresses["eu-1"].public
+    error_message = "The URL must have the name in the node's certificate."
+  }
+}
+
 run "region_is_added" {
   variables {
     certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }

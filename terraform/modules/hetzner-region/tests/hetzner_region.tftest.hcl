@@ -117,6 +117,7 @@ run "options" {
     load_balancer_type = "lb21"
     labels             = { team = "edge" }
     metrics            = { port = 9902, networks = ["203.0.113.0/24"] }
+    tenant_api         = { port = 9443, networks = ["192.0.2.0/24"] }
   }
 
   assert {
@@ -127,6 +128,11 @@ run "options" {
   assert {
     condition     = flatten([for rule in hcloud_firewall.this.rule : rule.source_ips if rule.port == "9902"]) == ["203.0.113.0/24"]
     error_message = "Only the scrapers may reach the metrics port."
+  }
+
+  assert {
+    condition     = flatten([for rule in hcloud_firewall.this.rule : rule.source_ips if rule.port == "9443"]) == ["192.0.2.0/24"]
+    error_message = "Only the app may reach the tenant API."
   }
 
   assert {
