@@ -38,6 +38,16 @@ impl KnownPlace {
         TABLE.iter().filter(move |place| place.kind == "profile" || (is_azure && place.kind == "deployment"))
     }
 
+    /// Returns the country of the cloud region with this name, if that is known and has only one.
+    pub fn country_of_region(name: &str) -> Option<Country> {
+        let is_cloud = |kind: &str| CLOUD_DOMAINS.iter().any(|(_, cloud)| *cloud == kind);
+        let place = TABLE.iter().find(|place| place.name == name && is_cloud(place.kind))?;
+        match place.rows.as_slice() {
+            [Some(countries)] if countries.len() == 1 => countries.first().copied(),
+            _ => None,
+        }
+    }
+
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -120,6 +130,16 @@ mod tests {
     fn missing(places: impl IntoIterator<Item = &'static KnownPlace>, codes: &str) -> String {
         let mut declared = Some(codes.split(' ').map(|code| code.parse::<Country>().unwrap()).collect());
         places.into_iter().filter_map(|place| place.widen(&mut declared)).collect::<Vec<_>>().join("; ")
+    }
+
+    #[test]
+    fn only_a_cloud_region_in_one_country_has_a_country() {
+        let country = |name| KnownPlace::country_of_region(name).map(String::from).unwrap_or_default();
+        assert_eq!(
+            ["eu-west-2", "fsn1", "europe-west4", "westeurope"].map(country),
+            ["GB", "DE", "NL", "NL"]
+        );
+        assert_eq!(["eu", "global", "aws-external-anthropic", "eu-central"].map(country), [""; 4]);
     }
 
     #[test]
