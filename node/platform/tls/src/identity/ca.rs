@@ -3,6 +3,7 @@
 //! Keys are Ed25519, and serial numbers are random with a fixed length. Certificates for names of the
 //! same lengths therefore have the same size, which makes simulated handshakes reproducible to the byte.
 
+use std::net::IpAddr;
 use std::time::SystemTime;
 
 use aws_lc_rs::signature::Ed25519KeyPair;
@@ -109,6 +110,24 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+        self.sign(&params, &period)
+    }
+
+    /// Creates a key and a certificate for a node's admin API at `addresses`, which expires with the authority. It
+    /// names no node of the mesh, so no peer accepts it.
+    pub fn issue_for_admin_api(
+        &self,
+        node: &NodeName,
+        addresses: &[IpAddr],
+        now: SystemTime,
+    ) -> Result<Issued, IdentityError> {
+        let period = Period::new(UNTIL_AUTHORITY_EXPIRES_DAYS, now)?.within(&self.period);
+        let mut params = params(node.as_str(), &mesh_uri(&self.mesh), serial()?)?;
+        params.subject_alt_names = addresses.iter().copied().map(SanType::IpAddress).collect();
+        period.write(&mut params);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         self.sign(&params, &period)
     }
 
