@@ -138,7 +138,7 @@ pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
 pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
     let admin = &options.plan.admin;
     let draft = options.plan.draft(options.prune)?;
-    let key = options.publish.key()?;
+    let key = options.publish.key(admin)?;
     let published = block_on(PublishedDocuments::get_confirmed(admin.at()))??;
     let mut comparison = Comparison::new(draft, published, &options.plan)?;
     comparison.selection.check_conflicts()?;

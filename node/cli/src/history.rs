@@ -117,7 +117,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             let local = LocalDocuments::read_to_publish(directory)?;
             let is_rebuild = *rebuild || *ignore_snapshots || is_export(directory, &local);
             local.check_hazards(is_rebuild)?;
-            let key = publish.key()?;
+            let key = publish.key(admin)?;
             if !ignore_snapshots {
                 block_on(check_nothing_to_restore(admin.access.at_first()))??;
             }
@@ -163,7 +163,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
 }
 
 /// Fails if the fleet has no history, and its archive may have one.
-async fn check_nothing_to_restore(node: Caller<'_>) -> Result<(), Failure> {
+pub(super) async fn check_nothing_to_restore(node: Caller<'_>) -> Result<(), Failure> {
     if call_as(node, &client::history()).await?.index > 0 {
         return Ok(());
     }
@@ -210,7 +210,7 @@ fn found(
 
 async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Failure> {
     let node = admin.access.at_named_node("give the address of the node that is to continue with --admin")?;
-    let key = key.read()?;
+    let key = key.read(admin)?;
     let history = call_as(node, &client::history()).await?;
     let recovery = sign_recovery(&key, &history)?;
     let committed = confirmation::commit(node, client::order_recovery(&recovery)).await?;

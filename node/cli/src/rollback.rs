@@ -47,7 +47,7 @@ pub(super) fn run(options: &RollbackOptions) -> Result<(), Failure> {
 
 async fn roll_back(options: &RollbackOptions) -> Result<Enforcement, Failure> {
     let RollbackOptions { tenant, to, dry_run, force, publish, admin } = options;
-    let key = publish.key()?;
+    let key = publish.key(admin)?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let path = DocumentPath::tenant(tenant);
     if let Some(change) = published.rolling(&path).map(|rolling| rolling.change) {

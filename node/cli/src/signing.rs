@@ -7,8 +7,8 @@ use graticule_node_api::history::SignedDocument;
 use graticule_node_consensus::history::{Contents, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
 
-use super::Failure;
 use super::confirmation::Confirmation;
+use super::{AdminOptions, Failure};
 
 /// The options of commands that publish documents.
 #[derive(Debug, clap::Args)]
@@ -25,21 +25,25 @@ pub(super) struct PublishOptions {
 /// The option for a signer's private key.
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyOption {
-    /// The private key of the signer
+    /// The private key of the signer; by default `key_file` of the context
     #[arg(long, env = "GRATICULE_KEY", value_name = "FILE", value_parser = super::environment::path())]
-    key: PathBuf,
+    key: Option<PathBuf>,
 }
 
 impl PublishOptions {
-    pub(super) fn key(&self) -> Result<SigningKey, Failure> {
-        self.key.read()
+    pub(super) fn key(&self, admin: &AdminOptions) -> Result<SigningKey, Failure> {
+        self.key.read(admin)
     }
 }
 
 impl KeyOption {
-    /// Reads the key.
-    pub(super) fn read(&self) -> Result<SigningKey, Failure> {
-        SigningKey::read(&self.key).map_err(|error| Failure::Failed(error.to_string()))
+    /// Reads the key, or that of the context which `admin` selects.
+    pub(super) fn read(&self, admin: &AdminOptions) -> Result<SigningKey, Failure> {
+        let path = self.key.as_ref().or(admin.access.target()?.key_file.as_ref()).ok_or_else(|| {
+            let advice = "name one with --key FILE, GRATICULE_KEY, or `key_file` in the context";
+            Failure::with_cause("this command needs a signer's private key", advice)
+        })?;
+        SigningKey::read(path).map_err(|error| Failure::Failed(error.to_string()))
     }
 }
 

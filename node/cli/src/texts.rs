@@ -99,7 +99,7 @@ pub(super) async fn erase(
     key: &KeyOption,
     admin: &AdminOptions,
 ) -> Result<(), Failure> {
-    let key = key.read()?;
+    let key = key.read(admin)?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let path = DocumentPath::tenant(tenant);
     if !published.paths().any(|known| *known == path) {

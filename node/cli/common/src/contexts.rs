@@ -29,6 +29,8 @@ pub struct Context {
     pub token_file: Option<PathBuf>,
     /// The file with the certificate authorities to trust.
     pub ca: Option<PathBuf>,
+    /// The file with the private key that signs documents.
+    pub key_file: Option<PathBuf>,
     /// Whether the console and the commands refuse to change anything.
     #[serde(default)]
     pub read_only: bool,
@@ -60,7 +62,9 @@ impl Contexts {
         let mut contexts = Self::parse(&text).map_err(|error| format!("{shown}:{error}"))?;
         let directory = path.parent().unwrap_or(Path::new("."));
         for context in contexts.contexts.values_mut() {
-            for file in [&mut context.token_file, &mut context.ca].into_iter().flatten() {
+            for file in
+                [&mut context.token_file, &mut context.ca, &mut context.key_file].into_iter().flatten()
+            {
                 *file = directory.join(&*file);
             }
         }

@@ -17,6 +17,11 @@ pub fn read_text(path: &Path, bytes_max: usize) -> io::Result<String> {
     Ok(decode(&read(path, bytes_max)?)?.into_owned())
 }
 
+/// Like [`read_text`], for standard input. That may be a socket, which cannot be opened by a path.
+pub fn read_standard_input(bytes_max: usize) -> io::Result<String> {
+    Ok(decode(&read_limited(io::stdin(), bytes_max)?)?.into_owned())
+}
+
 /// Returns the first `bytes` bytes of a file, for callers that report a larger file themselves.
 pub fn read_start(path: &Path, bytes: usize) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();

@@ -34,6 +34,8 @@ pub struct Target {
     pub token: Option<String>,
     /// A file with the CA certificates to trust.
     pub authorities: Option<PathBuf>,
+    /// The file with the private key of the context's signer.
+    pub key_file: Option<PathBuf>,
     pub is_read_only: bool,
 }
 
@@ -121,6 +123,7 @@ impl AccessOptions {
             origin,
             token: token.as_deref().map(trimmed_token).transpose()?.flatten(),
             authorities: authorities.or_else(|| inherited("GRATICULE_ADMIN_CA").map(PathBuf::from)),
+            key_file: context.key_file,
             is_read_only: context.read_only,
         })
     }

@@ -167,7 +167,14 @@ mod tests {
 
     fn target(authorities: Option<&Path>) -> Target {
         let authorities = authorities.map(Path::to_owned);
-        Target { addresses: Vec::new(), origin: Origin::Flag, token: None, authorities, is_read_only: false }
+        Target {
+            addresses: Vec::new(),
+            origin: Origin::Flag,
+            token: None,
+            authorities,
+            key_file: None,
+            is_read_only: false,
+        }
     }
 
     #[test]

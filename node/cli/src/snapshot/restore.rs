@@ -39,7 +39,7 @@ pub(crate) struct RestoreOptions {
 
 pub(super) async fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let admin = &options.admin;
-    let key = options.key.read()?;
+    let key = options.key.read(admin)?;
     let (summary, mut bytes) = options.file.as_deref().map(read).transpose()?.unzip();
     let History { index, mesh, .. } = call_as(admin.at(), &client::history()).await?;
     if index > 0 || mesh.is_empty() {
