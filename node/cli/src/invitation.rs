@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Component, Path};
 
 use graticule_cli_common::input;
 use graticule_gossip_core::NodeName;
+use graticule_node_api::history::NewHistory;
 use graticule_node_config::config::HostAndPort;
 use graticule_node_consensus::history::DocumentPath;
 use serde::{Deserialize, Serialize};
@@ -23,10 +25,27 @@ pub(super) struct Invitation {
     pub(super) key: String,
     pub(super) authorities: String,
     pub(super) seeds: Vec<String>,
-    /// Values by their dotted keys, which are among [`SHARED_SETTINGS`].
+    /// Values by their dotted keys. In format 1, these are among [`SHARED_SETTINGS`].
     pub(super) settings: BTreeMap<String, toml::Value>,
-    /// Texts by their paths in the directory of documents; empty with a history.
+    /// Texts by their paths in the directory of documents; empty if the node copies a history.
     pub(super) documents: BTreeMap<String, String>,
+    /// Present exactly in format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) machine: Option<Machine>,
+}
+
+/// What lets `graticule join` set up a complete node, and see that it has joined.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Machine {
+    /// The node's `mesh.advertise`.
+    pub(super) address: SocketAddr,
+    /// The texts of further files by their paths beside node.toml, which only the node's user may read.
+    pub(super) files: BTreeMap<String, String>,
+    /// A token for the calls of `join` to the node. It is not written to the machine's disk.
+    pub(super) token: String,
+    /// The signed `documents`, if this is the first node.
+    pub(super) history: Option<NewHistory>,
 }
 
 /// The part of an invitation that all formats have.
@@ -37,11 +56,21 @@ struct Header {
 
 impl Invitation {
     pub(super) const FORMAT: u32 = 1;
+    pub(super) const FORMAT_WITH_MACHINE: u32 = 2;
 
-    /// Reads an untrusted file.
+    /// Reads an untrusted file, or [`STANDARD_INPUT`].
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let name = display_path(path);
-        let invitation = match input::read_text(path, BYTES_MAX) {
+        let (name, text) = if path.as_os_str() == STANDARD_INPUT {
+            ("standard input".to_owned(), input::read_standard_input(BYTES_MAX))
+        } else {
+            (display_path(path), input::read_text(path, BYTES_MAX))
+        };
+        let invitation = match text {
+            Ok(text) if text.is_empty() => {
+                return Err(Failure::Failed(format!(
+                    "{name} is empty; correct what `graticule invite` has reported"
+                )));
+            }
             Ok(text) => Self::decode(&text),
             Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(TOO_LARGE.to_owned()),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -77,8 +106,8 @@ impl Invitation {
             format!("is not a complete invitation (line {}, column {})", error.line(), error.column())
         };
         let format = serde_json::from_str::<Header>(text).map_err(malformed)?.graticule_invitation;
-        if format != Self::FORMAT {
-            return Err(format!("has format {format}, expected {}", Self::FORMAT));
+        if !(Self::FORMAT..=Self::FORMAT_WITH_MACHINE).contains(&format) {
+            return Err(format!("has format {format}, expected at most {}", Self::FORMAT_WITH_MACHINE));
         }
         let invitation: Self = serde_json::from_str(text).map_err(malformed)?;
         invitation.validate()?;
@@ -86,19 +115,17 @@ impl Invitation {
     }
 
     fn validate(&self) -> Result<(), String> {
-        if !(1..=SEEDS_MAX).contains(&self.seeds.len())
+        // The first node has no seeds.
+        let seeds_min = usize::from(self.machine.is_none());
+        if !(seeds_min..=SEEDS_MAX).contains(&self.seeds.len())
             || self.seeds.iter().any(|seed| seed.parse::<HostAndPort>().is_err())
         {
-            return Err(format!("expected 1 to {SEEDS_MAX} seeds, each HOST:PORT"));
+            return Err(format!("expected {seeds_min} to {SEEDS_MAX} seeds, each HOST:PORT"));
         }
-        if let Some(key) = self.settings.keys().find(|key| !SHARED_SETTINGS.contains(&key.as_str())) {
-            return Err(format!(
-                "`{:.80}` is not a setting that nodes share",
-                key.escape_debug().to_string()
-            ));
-        }
-        if self.settings.contains_key("history") != self.documents.is_empty() {
-            return Err("expected either documents or the setting `history`".to_owned());
+        match (self.format, &self.machine) {
+            (Self::FORMAT, None) => self.validate_settings()?,
+            (Self::FORMAT_WITH_MACHINE, Some(machine)) => machine.validate()?,
+            _ => return Err("expected `machine` in format 2, and only there".to_owned()),
         }
         for path in self.documents.keys() {
             path.parse::<DocumentPath>().map_err(|error| error.to_string().replace(char::is_control, " "))?;
@@ -110,9 +137,33 @@ impl Invitation {
             None => Ok(()),
         }
     }
+
+    fn validate_settings(&self) -> Result<(), String> {
+        if let Some(key) = self.settings.keys().find(|key| !SHARED_SETTINGS.contains(&key.as_str())) {
+            return Err(format!(
+                "`{:.80}` is not a setting that nodes share",
+                key.escape_debug().to_string()
+            ));
+        }
+        if self.settings.contains_key("history") != self.documents.is_empty() {
+            return Err("expected either documents or the setting `history`".to_owned());
+        }
+        Ok(())
+    }
 }
 
-/// The settings that a new node takes over. None of them names a file or contains a secret: tokens are digests.
+impl Machine {
+    fn validate(&self) -> Result<(), String> {
+        let is_below =
+            |path: &str| Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
+        match self.files.keys().find(|path| !is_below(path)) {
+            Some(path) => Err(format!("`{:.80}` is not a relative path", path.escape_debug().to_string())),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The settings that a new node takes over in format 1. None of them names a file or contains a secret: tokens are digests.
 pub(super) const SHARED_SETTINGS: &[&str] = &[
     "acme",
     "admin.tokens",
@@ -144,6 +195,10 @@ pub(super) const SHARED_SETTINGS: &[&str] = &[
 ];
 /// The link in an authority's directory to the configuration from which invitations are made by default.
 pub(super) const CONFIGURATION_LINK: &str = "first-node.toml";
+/// The directory among [`Machine::files`] with the certificate of the admin API, and the port of that API.
+pub(super) const ADMIN_CERTIFICATES: &str = "admin-tls";
+pub(super) const ADMIN_PORT: u16 = 9901;
+pub(super) const STANDARD_INPUT: &str = "-";
 pub(super) const SEEDS_MAX: usize = 64;
 const BYTES_MAX: usize = 16 << 20;
 const TOO_LARGE: &str = "it exceeds the limit of 16 MiB";

@@ -1,4 +1,4 @@
-//! `graticule invite`: everything that another node needs, in one secret file.
+//! `graticule invite`: everything that a new node needs, in one secret file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -19,30 +19,43 @@ use super::local_documents::LocalDocuments;
 use super::output::print_error;
 use super::{Failure, display_path, mesh_address, node_config, source};
 
-/// Write the secret file with which another machine joins the fleet to standard output.
+mod context;
+mod documents;
+mod machine;
+mod running_fleet;
+mod secrets;
+
+use machine::MachineOptions;
+
+/// Write the secret with which a machine begins or joins a fleet to standard output.
 #[derive(Debug, clap::Args)]
 pub(super) struct InviteOptions {
-    /// The authority's directory
-    #[arg(long, value_name = "DIR")]
-    ca: PathBuf,
     /// The new node's name, unique in the fleet
     #[arg(long)]
     node: NodeName,
-    /// The new node's region, as in the fleet document
+    /// The new node's region; without --ca, the fleet gets it if it is new
     #[arg(long)]
     region: RegionName,
+    #[command(flatten)]
+    machine: MachineOptions,
+    /// The authority's directory, for a fleet that was not begun with `invite --domain`
+    #[arg(long, value_name = "DIR")]
+    ca: Option<PathBuf>,
     /// Configuration of a node of the fleet; by default the one that `init --ca` created with the authority
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, conflicts_with = "address", value_name = "FILE")]
     config: Option<PathBuf>,
     /// A running node to join through, instead of that node and its seeds; can be repeated
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, conflicts_with = "address", value_name = "HOST:PORT")]
     seed: Vec<HostAndPort>,
 }
 
 pub(super) fn run(options: &InviteOptions) -> Result<(), Failure> {
     let InviteOptions { node, region, .. } = options;
-    let authority = ca::load(&options.ca).map_err(|error| Failure::Failed(error.to_string()))?;
-    let path = options.configuration()?;
+    let Some(directory) = &options.ca else {
+        return write_invitation(&options.machine.invite(node, region)?);
+    };
+    let authority = ca::load(directory).map_err(|error| Failure::Failed(error.to_string()))?;
+    let path = options.configuration(directory)?;
     let source = source(&path)?;
     let config = node_config(&source, path.parent().unwrap_or(Path::new("")))?;
     if config.name == *node {
@@ -63,9 +76,9 @@ pub(super) fn run(options: &InviteOptions) -> Result<(), Failure> {
         seeds: options.seeds(&config, &source)?,
         documents: options.documents(&config, &authority)?,
         settings: shared_settings(&config, &source)?,
+        machine: None,
     };
-    write_secret(&invitation.encode()?)
-        .map_err(|error| Failure::with_cause("cannot write the invitation to standard output", error))?;
+    write_invitation(&invitation.encode()?)?;
     print_error(format_args!(
         "the invitation contains the key of `{node}`: move it to that machine securely, and run there: graticule join FILE"
     ));
@@ -73,8 +86,8 @@ pub(super) fn run(options: &InviteOptions) -> Result<(), Failure> {
 }
 
 impl InviteOptions {
-    fn configuration(&self) -> Result<PathBuf, Failure> {
-        let link = self.ca.join(CONFIGURATION_LINK);
+    fn configuration(&self, authority: &Path) -> Result<PathBuf, Failure> {
+        let link = authority.join(CONFIGURATION_LINK);
         self.config.clone().or_else(|| fs::canonicalize(&link).ok()).ok_or_else(|| {
             Failure::Failed(format!(
                 "{} leads to no configuration; name that of any node of the fleet with --config FILE",
@@ -179,12 +192,15 @@ fn shared_settings(config: &NodeConfig, source: &Source) -> Result<BTreeMap<Stri
 }
 
 /// Writes to standard output. If that is a file, only its owner can read it afterwards.
-fn write_secret(text: &str) -> io::Result<()> {
-    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    if output.metadata()?.is_file() {
-        output.set_permissions(Permissions::from_mode(0o600))?;
-    }
-    output.write_all(text.as_bytes())
+fn write_invitation(text: &str) -> Result<(), Failure> {
+    let write = || {
+        let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        if output.metadata()?.is_file() {
+            output.set_permissions(Permissions::from_mode(0o600))?;
+        }
+        output.write_all(text.as_bytes())
+    };
+    write().map_err(|error| Failure::with_cause("cannot write the invitation to standard output", error))
 }
 
 /// The settings for which every node gets a value of its own.

@@ -1,4 +1,4 @@
-//! `graticule join`: turns an invitation into the files of a node, after testing its ports.
+//! `graticule join`: turns an invitation into a node, after testing its ports.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use graticule_node_config::config::{HostAndPort, NodeConfig};
 use graticule_node_control::documents::Documents;
+use graticule_node_policy::policy::Digest;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
@@ -14,24 +15,26 @@ use graticule_node_tls::identity::{Identity, IdentityFiles};
 use toml::{Table, Value};
 
 use super::client::block_on;
-use super::invitation::Invitation;
+use super::invitation::{ADMIN_CERTIFICATES, ADMIN_PORT, Invitation, Machine, STANDARD_INPUT};
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
 use super::run::split_setting;
-use super::{Failure, Wiring, display_path, mesh_address, node_config, schema};
+use super::{Failure, Wiring, display_path, mesh_address, node_config, schema, source};
 
+mod arrival;
 mod seeds;
+mod service;
 
-/// Test the mesh ports, write a node's files from an invitation, and delete the invitation.
+/// Set up a node from an invitation, and start it as a service.
 #[derive(Debug, clap::Args)]
 pub(super) struct JoinOptions {
-    /// The file that `graticule invite` wrote
+    /// The file that `graticule invite` wrote, which is deleted afterwards, or - for standard input
     #[arg(value_name = "FILE")]
     invitation: PathBuf,
-    /// Directory for node.toml, certificates and documents; created if missing
-    #[arg(value_name = "DIR", default_value = ".")]
-    directory: PathBuf,
-    /// Address at which other nodes reach this one; by default that of the route to a seed
+    /// Only write the node's files to this directory; after `invite --ca`, the current one by default
+    #[arg(value_name = "DIR")]
+    directory: Option<PathBuf>,
+    /// After `invite --ca`, the address at which other nodes reach this one; by default that of the route to a seed
     #[arg(long, value_name = "ADDRESS[:PORT]", value_parser = mesh_address::parse)]
     advertise: Option<SocketAddr>,
     /// A running node to join through, instead of the invitation's seeds; can be repeated
@@ -48,57 +51,82 @@ pub(super) struct JoinOptions {
 pub(super) fn run(options: &JoinOptions, wiring: Wiring) -> Result<(), Failure> {
     let invitation = Invitation::read(&options.invitation)?;
     let identity = load_identity(&invitation, &options.invitation)?;
-    let path = options.directory.join("node.toml");
-    let text = options.configuration(&invitation)?;
-    let config = node_config(&Source::new(display_path(&path), text.clone()), &options.directory)?;
+    let is_service = options.directory.is_none() && invitation.machine.is_some();
+    let directory =
+        if is_service { service::prepare()? } else { options.directory.as_deref().unwrap_or(Path::new(".")) };
+    let path = directory.join("node.toml");
+    let mut text = options.configuration(&invitation, is_service)?;
+    if invitation.machine.is_some() {
+        text = format!("{}\n{text}", stamp(&invitation, &identity, &text));
+    }
+    let config = node_config(&Source::new(display_path(&path), text.clone()), directory)?;
 
-    let mut files = Vec::from(identity_files(
-        &invitation,
-        IdentityFiles {
-            certificate: config.mesh.certificate.clone(),
-            key: config.mesh.key.clone(),
-            authorities: config.mesh.authorities.clone(),
-        },
-    ));
-    let documents = Vec::from_iter(invitation.documents.clone());
-    let documents = schema::add_if_referred(&config.documents, documents);
-    files
-        .extend(documents.into_iter().map(|(path, text)| NewFile::public(config.documents.join(path), text)));
+    let mut files = node_files(&invitation, &config, directory);
     // Last, so that no node starts with the files of an interrupted run.
     files.push(NewFile::public(path.clone(), text));
-    let is_repeated = files.iter().try_fold(true, |all, file| file.exists().map(|exists| all && exists))?;
+    let may_replace = invitation.machine.is_some() && has_own_files(&invitation, &identity, &config, &path)?;
+    let is_repeated =
+        may_replace || files.iter().try_fold(true, |all, file| file.exists().map(|exists| all && exists))?;
     let is_running = is_repeated
         && UdpSocket::bind(config.mesh.listen).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-
-    let digests = if options.no_check || is_running {
+    let digests = if invitation.seeds.is_empty() && config.mesh.seeds.is_empty() {
+        Vec::new()
+    } else if options.no_check || is_running {
         print_error("the ports were not tested; `graticule status` names blocked ones while the node runs");
         Vec::new()
     } else {
         block_on(seeds::check(&config, &identity))??
     };
-    install(&files, &config, &digests, wiring)?;
+
+    let mut created = CreatedFiles::new(may_replace);
+    if !invitation.documents.is_empty() {
+        created.create_directory(&config.documents.join("tenants"))?;
+    }
+    created.write(&files)?;
+    check_files(&config, &digests, wiring)?;
+    created.keep()?;
+    if is_service {
+        service::start()?;
+    }
+    let start = format!("graticule node --config {}", display_path(&path));
+    let state = match &invitation.machine {
+        Some(machine) if is_service || is_running => {
+            block_on(arrival::wait(&config, machine))??;
+            let rest = if is_service { "" } else { ", and uses changed settings after a restart" };
+            format!("it is ready and in the fleet{rest}")
+        }
+        Some(Machine { history: Some(_), .. }) => {
+            format!("to begin the history, repeat this command after: {start}")
+        }
+        _ => format!("it runs with: {start}"),
+    };
+    let region = &identity.own().region;
     print(format_args!(
-        "node `{}` of region `{}` is set up at {}; it runs with: graticule node --config {}",
-        config.name,
-        identity.own().region,
-        config.mesh.advertise,
-        display_path(&path)
+        "node `{}` of region `{region}` is set up at {}; {state}",
+        config.name, config.mesh.advertise
     ));
     delete(&options.invitation)
 }
 
 impl JoinOptions {
     /// Returns the text of node.toml.
-    fn configuration(&self, invitation: &Invitation) -> Result<String, Failure> {
+    fn configuration(&self, invitation: &Invitation, is_service: bool) -> Result<String, Failure> {
         let seeds = if self.seed.is_empty() {
             invitation.seeds.clone()
         } else {
             self.seed.iter().map(ToString::to_string).collect()
         };
-        let advertise = self.advertise.map_or_else(|| address_towards(&seeds), Ok)?;
-        let own: [(_, Value); _] = [
+        let advertise = match (&invitation.machine, self.advertise) {
+            (Some(machine), None) => machine.address,
+            (Some(_), Some(_)) => {
+                let advice = "leave out --advertise, and name the address with `graticule invite --address`";
+                return Err(Failure::with_cause("the invitation has a certificate for its address", advice));
+            }
+            (None, advertise) => advertise.map_or_else(|| address_towards(&seeds), Ok)?,
+        };
+        let mut own: Vec<(_, Value)> = vec![
             ("name", invitation.node.as_str().into()),
-            ("data", "data".into()),
+            ("data", Value::from(if is_service { service::DATA } else { "data" })),
             ("mesh.listen", mesh_address::listen(advertise).to_string().into()),
             ("mesh.advertise", advertise.to_string().into()),
             ("mesh.seeds", seeds.into()),
@@ -106,17 +134,71 @@ impl JoinOptions {
             ("mesh.key", "certificates/node.key".into()),
             ("mesh.authorities", "certificates/ca.pem".into()),
         ];
+        if invitation.machine.is_some() {
+            let admin = mesh_address::listen(SocketAddr::new(advertise.ip(), ADMIN_PORT));
+            own.push(("admin.listen", admin.to_string().into()));
+            own.push(("admin.certificates", ADMIN_CERTIFICATES.into()));
+        }
         let documents = (!invitation.documents.is_empty()).then(|| ("documents", "documents".into()));
+        let access_log = is_service.then(|| ("access_log.path", Value::from(service::ACCESS_LOG)));
         let shared = invitation.settings.iter().map(|(key, value)| (key.as_str(), value.clone()));
         let flags = self.set.iter().map(|flag| parse_setting(flag)).collect::<Result<Vec<_>, _>>()?;
         let mut table = Table::new();
-        for (key, value) in shared.chain(own).chain(documents).chain(flags) {
+        for (key, value) in access_log.into_iter().chain(shared).chain(own).chain(documents).chain(flags) {
             set(&mut table, key, value)
                 .ok_or_else(|| Failure::Failed(format!("`{key}` names no setting; correct --set")))?;
         }
         toml::to_string(&table)
             .map_err(|error| Failure::with_cause("cannot write the settings as TOML", error))
     }
+}
+
+/// Returns all files but node.toml.
+fn node_files(invitation: &Invitation, config: &NodeConfig, directory: &Path) -> Vec<NewFile> {
+    let mesh = &config.mesh;
+    let paths = IdentityFiles {
+        certificate: mesh.certificate.clone(),
+        key: mesh.key.clone(),
+        authorities: mesh.authorities.clone(),
+    };
+    let mut files = Vec::from(identity_files(invitation, paths));
+    let further = invitation.machine.iter().flat_map(|machine| &machine.files);
+    files.extend(
+        further.map(|(path, text)| NewFile::secret(directory.join(path), text).owned_like(&mesh.key)),
+    );
+    let documents = schema::add_if_referred(&config.documents, Vec::from_iter(invitation.documents.clone()));
+    files
+        .extend(documents.into_iter().map(|(path, text)| NewFile::public(config.documents.join(path), text)));
+    files
+}
+
+/// Returns the first line of node.toml, which shows that `settings` were written for this node and not edited since.
+fn stamp(invitation: &Invitation, identity: &Identity, settings: &str) -> String {
+    let Invitation { authorities, node, .. } = invitation;
+    let checksum =
+        Digest::of(format!("{authorities}\n{}\n{node}\n{settings}", identity.own().region)).prefix();
+    format!("# Written by `graticule join` ({checksum:016x}), which replaces this file unless you edit it.")
+}
+
+/// Returns whether an earlier run has written files for this node. Each invitation has new keys, which replace those.
+fn has_own_files(
+    invitation: &Invitation,
+    identity: &Identity,
+    config: &NodeConfig,
+    path: &Path,
+) -> Result<bool, Failure> {
+    if !path.exists() {
+        return NewFile::public(config.mesh.authorities.clone(), &invitation.authorities).exists();
+    }
+    let text = source(path)?.decoded().unwrap_or_default();
+    if text.split_once('\n').is_some_and(|(first, settings)| first == stamp(invitation, identity, settings)) {
+        return Ok(true);
+    }
+    Err(Failure::Failed(format!(
+        "{} was edited, or is of another node, region or fleet; nothing was written: move your edits to the shared \
+         settings or --set and delete the file, or delete the other node's configuration and data",
+        display_path(path)
+    )))
 }
 
 fn parse_setting(flag: &str) -> Result<(&str, Value), Failure> {
@@ -163,27 +245,18 @@ fn load_identity(invitation: &Invitation, path: &Path) -> Result<Identity, Failu
 
 fn identity_files(invitation: &Invitation, files: IdentityFiles) -> [NewFile; 3] {
     [
+        // First, so that it shows whose files an interrupted run has left.
+        NewFile::public(files.authorities, &invitation.authorities),
         NewFile::secret(files.key, &invitation.key),
         NewFile::public(files.certificate, &invitation.certificate),
-        NewFile::public(files.authorities, &invitation.authorities),
     ]
 }
 
-/// Writes the files. Keeps them only if a node can start with them, and has the documents of one of the seeds, whose
-/// `digests` are empty if they are unknown.
-fn install(
-    files: &[NewFile],
-    config: &NodeConfig,
-    digests: &[String],
-    wiring: Wiring,
-) -> Result<(), Failure> {
+/// Fails unless a node can start with its files, and has the documents of one of the seeds, whose `digests` are empty
+/// if they are unknown.
+fn check_files(config: &NodeConfig, digests: &[String], wiring: Wiring) -> Result<(), Failure> {
     let world = World::system();
     let documents = Documents::new(config.documents.clone(), world.disk.clone());
-    let mut created = CreatedFiles::default();
-    if config.history.is_none() {
-        created.create_directory(&documents.tenants())?;
-    }
-    created.write(files)?;
     let diagnostics = (wiring.faults)(&world, config);
     diagnostics.iter().for_each(print_error);
     if diagnostics.iter().any(Diagnostic::is_error) {
@@ -202,11 +275,14 @@ fn install(
         ));
         return Err(Failure::Found);
     }
-    created.keep()
+    Ok(())
 }
 
 /// Deletes the invitation, unless it came through a pipe.
 fn delete(path: &Path) -> Result<(), Failure> {
+    if path.as_os_str() == STANDARD_INPUT {
+        return Ok(());
+    }
     let Some(file) = fs::canonicalize(path).ok().filter(|file| file.is_file()) else { return Ok(()) };
     fs::remove_file(file).map_err(|error| {
         Failure::Failed(format!(

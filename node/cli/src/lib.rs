@@ -100,9 +100,9 @@ enum Command {
     Openapi(openapi::OpenApiCommand),
     /// Write starter documents and a node's configuration
     Init(init::InitOptions),
-    /// Write the secret file with which another machine joins the fleet to standard output
+    /// Write the secret with which a machine begins or joins a fleet to standard output
     Invite(invite::InviteOptions),
-    /// Test the mesh ports, write a node's files from an invitation, and delete the invitation
+    /// Set up a node from an invitation, and start it as a service
     Join(join::JoinOptions),
     /// Create certificates for the mesh
     Ca(ca::CaOptions),

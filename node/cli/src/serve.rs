@@ -270,7 +270,7 @@ fn version_if_unedited(text: &str) -> Option<u64> {
     version.parse().ok().filter(|_| first == stamp(rules))
 }
 
-fn domain(text: &str) -> Result<String, &'static str> {
+pub(super) fn domain(text: &str) -> Result<String, &'static str> {
     let name = text.trim_start_matches("https://").trim_end_matches('/');
     let host = name.parse().ok().filter(|host: &HostPattern| {
         host.is_domain_name() || matches!(host, HostPattern::Exact(name) if is_local(name))

@@ -88,7 +88,7 @@ impl Secret {
     }
 }
 
-const TOKEN_BYTES: usize = 32;
+pub(super) const TOKEN_BYTES: usize = 32;
 
 #[cfg(test)]
 mod tests {
