@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # The network and the machines of .ci/suite terraform-ssh: containers that boot the Debian in $work/image, below $cgroup.
+# .ci/suite fleet uses them too, with addresses of its own.
 #
 #   192.0.2.1        this script: Terraform, step-ca and the backend
 #   192.0.2.2        the load balancer of the region eu

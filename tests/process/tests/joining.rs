@@ -192,7 +192,8 @@ fn invalid_invitations_leave_nothing_behind() {
         for (invitation, code, problem) in [
             (text[..text.len() / 2].to_owned(), 2, "not a complete invitation"),
             (" ".repeat(17 << 20), 2, "16 MiB"),
-            (with("graticule_invitation", json!(2)), 2, "has format 2, expected 1"),
+            (with("graticule_invitation", json!(3)), 2, "has format 3, expected at most 2"),
+            (with("graticule_invitation", json!(2)), 2, "expected `machine` in format 2"),
             (with("seeds", json!(other_key)), 2, "not a complete invitation"),
             (with("seeds", json!([])), 2, "seeds"),
             (with("key", json!(other_key)), 2, "invite: key"),

@@ -3,6 +3,9 @@
 mod admin_access;
 mod backend_certificates;
 mod basic_authentication;
+// Only Linux has all loopback addresses.
+#[cfg(target_os = "linux")]
+mod beginning;
 mod browser_policies;
 mod budgets;
 mod budgets_after_restart;
