@@ -64,6 +64,11 @@ impl DrainControl {
         self.leaving().stage()
     }
 
+    /// Returns whether an operator has drained the node to its end. A signal may only mean a restart.
+    pub fn has_ended_by_order(&self) -> bool {
+        self.stage() == ShutdownStage::Ended && !self.was_signalled.load(Ordering::Relaxed)
+    }
+
     /// Waits for the next step and returns it. Must be called by only one task.
     pub async fn next(&self) -> ShutdownOutput {
         loop {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use graticule_node_archive::Archive;
+use graticule_node_archive::{Archive, Copies};
 use graticule_node_atomics::{Drain, Moment, RejectionCounts};
 use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
@@ -123,6 +123,8 @@ pub struct NodeState {
     pub erasure: ErasureControl,
     /// Set before any feature opens, if the region has one. Workers never use it.
     pub archive: OnceLock<Archive>,
+    /// Set at the same time, also if the node does not use them.
+    pub copies: OnceLock<Arc<Copies>>,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
     /// The counts by tenant and consumer.
@@ -238,6 +240,7 @@ impl NodeState {
             hazards: ArcSwap::default(),
             erasure: ErasureControl::default(),
             archive: OnceLock::new(),
+            copies: OnceLock::new(),
             request_tails: RequestTails::default(),
             accounting: Accounting::default(),
             leases: LeaseControl::default(),
@@ -265,6 +268,25 @@ impl NodeState {
 
     pub fn archive(&self) -> Option<&Archive> {
         self.archive.get()
+    }
+
+    /// Returns the copies of disks, if the node needs or has any.
+    pub fn copies(&self) -> Option<&Arc<Copies>> {
+        self.copies.get().filter(|copies| copies.is_used())
+    }
+
+    /// Returns where this node saves its usage, calls and evidence: in the region's archive, or else in that of its disk.
+    pub fn own_archive(&self) -> Option<&Archive> {
+        self.archive().or_else(|| Some(self.copies()?.own()))
+    }
+
+    /// Returns the region's archive, and all copies that can be read.
+    pub fn archives(&self) -> Vec<Archive> {
+        let mut archives = Vec::from_iter(self.archive().cloned());
+        if let Some(copies) = self.copies() {
+            archives.extend(copies.disks().into_iter().filter_map(|disk| copies.archive(disk)));
+        }
+        archives
     }
 
     /// Returns the newest snapshot.

@@ -52,6 +52,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
         | K::Demand
         | K::Endpoints
         | K::Purges => (kind.path(), Marker::Text),
+        K::Copies => ("copies/format", Marker::Text),
         K::Feeds => ("feeds/drop", Marker::Text),
         K::Certificates => ("acme/certificates/acme.portal.localhost.pem", Marker::Text),
         K::Uploads => ("acme/uploads/acme.json", Marker::Text),
@@ -393,6 +394,8 @@ async fn prepare() -> Machine {
     fs::write(machine.path("dials"), "graticule-cordons 1\n").unwrap();
     fs::write(machine.path("placements"), "graticule-placements 1\nacme first 1 2 eu - open\n").unwrap();
     fs::write(machine.path("disks"), r#"{"format":1,"disks":{},"losses":[]}"#).unwrap();
+    fs::create_dir(machine.path("copies")).unwrap();
+    fs::write(machine.path("copies/format"), "graticule-copies 1\n").unwrap();
     let model = "A".repeat(12_390) + "==";
     let series = format!(r#"{{"tenant":"acme","pool":"default","used_day":99999,"model":"{model}"}}"#);
     fs::write(machine.path("demand"), format!(r#"{{"format":1,"pools":[{series}]}}"#)).unwrap();

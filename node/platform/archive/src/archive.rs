@@ -264,7 +264,16 @@ impl Archive {
 
     /// Forgets the keys that any node may now delete for residency. Its time grows with the number of tenants.
     pub fn forget_keys(&self, tenants: &BTreeSet<TenantLife>) {
-        self.0.vault.keys.forget(|tenant, class| class != DataClass::Anywhere && tenants.contains(tenant));
+        self.forget_keys_if(|tenant, class| class != DataClass::Anywhere && tenants.contains(tenant));
+    }
+
+    pub(crate) fn forget_keys_if(&self, must_go: impl Fn(&TenantLife, DataClass) -> bool) {
+        self.0.vault.keys.forget(must_go);
+    }
+
+    /// Returns whether this is the archive of one disk, among a node's [`Copies`](crate::Copies).
+    pub fn is_copy(&self) -> bool {
+        self.0.vault.storage.is_copy()
     }
 
     /// Drops the jobs and erasers, which keep the node's state alive.

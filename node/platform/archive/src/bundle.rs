@@ -3,6 +3,7 @@
 //! After the marker come the length of the head, the head, and the parts, which are each sealed with the region's secret.
 //! The first part is the common one. The sections are spread over the others by a hash of their tenant.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -131,6 +132,39 @@ impl Vault {
             .open_section(name, sealed)
             .await?
             .map_or(Lookup::Deleted, |section| Lookup::Found(section.contents)))
+    }
+
+    /// Returns one bundle with the sections of several copies of it, as far as `keep` accepts their tenants. It needs no
+    /// data key.
+    pub(crate) fn combine(
+        &self,
+        name: &str,
+        objects: &[&[u8]],
+        keep: impl Fn(&TenantLife) -> bool,
+    ) -> Result<Vec<u8>> {
+        let mut common = Vec::new();
+        let mut shards: Vec<Vec<SealedSection>> = Vec::new();
+        let mut seen = BTreeSet::new();
+        for object in objects {
+            let layout = self.layout(name, object)?;
+            let part = |at: usize| self.open_part(name, &layout, at, object.get(layout.parts[at].clone()));
+            common = part(0)?;
+            if shards.is_empty() {
+                shards.resize(layout.parts.len() - 1, Vec::new());
+            }
+            for at in 1..layout.parts.len() {
+                for sealed in decode_shard(name, &part(at)?)? {
+                    if let Some(tenant) = TenantLife::parse(&sealed.tenant)
+                        && keep(&tenant)
+                        && seen.insert((tenant.clone(), sealed.class.clone()))
+                    {
+                        let shard = shard_of(&tenant, shards.len());
+                        shards[shard].push(sealed);
+                    }
+                }
+            }
+        }
+        self.assemble(name, common, shards)
     }
 
     /// Returns the shard that has the sections of a tenant.

@@ -23,6 +23,8 @@ pub enum ArchiveError {
     Newer { name: String },
     #[error("an object or folder is too large for the archive")]
     TooLarge { name: String },
+    #[error("the copies on a node have reached their limit")]
+    Full { bytes_max: u64 },
     #[error("the archive is empty")]
     Empty,
     #[error("the contents of the archive have vanished")]
@@ -83,6 +85,9 @@ impl ArchiveError {
             Self::Unconfirmed(cause) | Self::Local(cause) => format!("{self}: {cause}"),
             Self::Damaged { name } | Self::Newer { name } | Self::TooLarge { name } => {
                 format!("{self}: {name}")
+            }
+            Self::Full { bytes_max } => {
+                format!("{self} of {} MiB; add nodes, or an `[archive]`", bytes_max >> 20)
             }
             Self::TimedOut => self.to_string(),
             Self::Empty => format!("{self}; check `archive.url`"),

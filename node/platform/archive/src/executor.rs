@@ -8,13 +8,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::error::{ArchiveError, Result};
 
+#[derive(Clone)]
 pub(crate) enum Executor {
     InPlace,
     Thread(mpsc::Sender<BoxFuture<'static, ()>>),
 }
 
 impl Executor {
-    /// The thread ends with this value. Nothing joins it, so storage that hangs does not keep a process alive.
+    /// The thread ends with the last clone. Nothing joins it, so storage that hangs does not keep a process alive.
     pub(crate) fn start(threads: Threads) -> io::Result<Self> {
         if threads == Threads::This {
             return Ok(Self::InPlace);

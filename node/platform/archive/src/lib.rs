@@ -1,4 +1,5 @@
 //! A region's archive in object storage, which has what must outlive the disks of its nodes. All objects are encrypted.
+//! Without a bucket, the same jobs save to [`Copies`].
 //!
 //! | kind | for | erasure and residency delete |
 //! |---|---|---|
@@ -9,10 +10,12 @@
 mod archive;
 mod bundle;
 mod cipher;
+mod copies;
 mod error;
 mod executor;
 mod files;
 mod owner;
+mod shelf;
 mod storage;
 mod sweep;
 mod tenant;
@@ -22,8 +25,10 @@ mod vault;
 
 pub use archive::{Archive, JobStatus, SaveReason};
 pub use bundle::{Bundle, Lookup, Section};
+pub use copies::{Copies, Listing, Update};
 pub use error::{ArchiveError, OpenError};
 pub use owner::Owner;
+pub use shelf::Stored;
 pub use storage::{Entry, Traffic};
 pub use sweep::{Outdated, Scope};
 pub use tenant::{DataClass, Permission, TenantLife, Written};

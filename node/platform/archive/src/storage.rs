@@ -1,4 +1,4 @@
-//! Stores bytes under names, in a bucket, a directory or memory, with limits on sizes and times.
+//! Stores bytes under names, in a bucket, a directory, a copy or memory, with limits on sizes and times.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use graticule_geo::Country;
 use graticule_node_config::config::{ArchiveConfig, ArchiveLocation};
+use graticule_node_data::DiskId;
 use graticule_node_runtime::world::{Disk, World};
 use object_store::aws::AmazonS3;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -24,6 +25,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{ArchiveError, OpenError, Result, unavailable};
+use crate::shelf::{Shelf, Stored};
 
 mod s3;
 
@@ -70,6 +72,8 @@ enum Backend {
         opened: OnceLock<LocalFileSystem>,
     },
     Memory(Arc<InMemory>),
+    /// What the data directory has of one disk.
+    Copy(Arc<Shelf>, DiskId),
 }
 
 impl Storage {
@@ -90,6 +94,10 @@ impl Storage {
         Self::new(Backend::Memory(objects), "")
     }
 
+    pub(crate) fn on_shelf(shelf: Arc<Shelf>, disk: DiskId) -> Self {
+        Self::new(Backend::Copy(shelf, disk), "")
+    }
+
     fn new(backend: Backend, prefix: &str) -> Self {
         Self {
             backend,
@@ -105,8 +113,16 @@ impl Storage {
         matches!(self.backend, Backend::Directory { .. })
     }
 
+    pub(crate) fn is_copy(&self) -> bool {
+        matches!(self.backend, Backend::Copy(..))
+    }
+
     pub(crate) async fn put(&self, name: &str, contents: Vec<u8>, mode: PutMode) -> Result<()> {
         let bytes = check_size(name, contents.len() as u64)?;
+        if let Backend::Copy(shelf, disk) = &self.backend {
+            let (disk, name) = (*disk, name.to_owned());
+            return shelf.run(move |shelf| shelf.change(disk, &name, Some(contents.as_slice()))).await;
+        }
         self.traffic.put_bytes.fetch_add(bytes, Ordering::Relaxed);
         let (store, path) = self.locate(name, &self.traffic.puts).await?;
         let stored = self
@@ -121,6 +137,14 @@ impl Storage {
 
     /// The range may reach beyond the end of the object.
     pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        if let Backend::Copy(shelf, disk) = &self.backend {
+            let (disk, name) = (*disk, name.to_owned());
+            let object = shelf.run(move |shelf| shelf.read(disk, &name)).await?.map(Bytes::from);
+            let Range { start, end } = range.unwrap_or(0..OBJECT_BYTES_MAX);
+            return Ok(
+                object.map(|all| all.slice(all.len().min(start as usize)..all.len().min(end as usize)))
+            );
+        }
         let (store, path) = self.locate(name, &self.traffic.gets).await?;
         let found = self.within(0, store.get_opts(&path, GetOptions::new().with_range(range))).await?;
         let Some(found) = if_present(found)? else { return Ok(None) };
@@ -129,12 +153,24 @@ impl Storage {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        if let Backend::Copy(shelf, disk) = &self.backend {
+            let (disk, name) = (*disk, name.to_owned());
+            return shelf.run(move |shelf| shelf.change(disk, &name, None)).await;
+        }
         let (store, path) = self.locate(name, &self.traffic.deletes).await?;
         if_present(self.within(0, store.delete(&path)).await?).map(drop)
     }
 
     /// Returns all objects below a folder, sorted by name.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
+        if let Backend::Copy(shelf, disk) = &self.backend {
+            let (disk, start) = (*disk, format!("{folder}/"));
+            let listing = shelf.run(move |shelf| {
+                let contents = shelf.contents(disk);
+                Ok(contents.starting_with(&start).map(|(name, stored)| entry_of(name, *stored)).collect())
+            });
+            return listing.await;
+        }
         let (store, path) = self.locate(folder, &self.traffic.lists).await?;
         let mut listing = store.list(Some(&path));
         let mut entries = Vec::new();
@@ -210,6 +246,7 @@ impl Storage {
         let store: &dyn ObjectStore = match &self.backend {
             Backend::S3(bucket) => bucket,
             Backend::Memory(objects) => objects,
+            Backend::Copy(..) => return Err(ArchiveError::local("a copy cannot list its folders")),
             Backend::Directory { root, opened, .. } => {
                 if let Some(files) = opened.get() {
                     files
@@ -272,6 +309,10 @@ fn temporary_files(disk: &dyn Disk, root: PathBuf) -> io::Result<Vec<(PathBuf, u
         }
     }
     Ok(found)
+}
+
+fn entry_of(name: &str, Stored { stamp, bytes }: Stored) -> Entry {
+    Entry { name: name.to_owned(), bytes, modified_ms: stamp, etag: None }
 }
 
 fn check_size(name: &str, bytes: u64) -> Result<u64> {

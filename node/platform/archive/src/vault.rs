@@ -60,7 +60,8 @@ impl Vault {
 
     /// Precedes and follows every call. A directory is checked each time, because an unmounted one looks empty.
     pub(crate) async fn guard(&self) -> Result<()> {
-        if self.storage.is_directory() || !self.is_verified.load(Ordering::Relaxed) {
+        let is_unverified = self.storage.is_directory() || !self.is_verified.load(Ordering::Relaxed);
+        if is_unverified && !self.storage.is_copy() {
             self.verify().await?;
         }
         Ok(())

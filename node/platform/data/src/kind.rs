@@ -49,6 +49,7 @@ stores! {
     Endpoints: "endpoints", "the addresses of backends", File, Mixed, Serving, Delete;
     Purges: "purges", "missed purges", File, Mixed, Anywhere, Use;
     Placements: "placements", "the placements of tenants", File, Mixed, Anywhere, Use;
+    Copies: "copies", "the copies of disks", Folder, Records, Serving, Use;
     Quotas: "quotas.redb", "the counts of quotas", File, Records, Anywhere, Delete;
     Usage: "usage.redb", "usage", File, Records, Anywhere, Retire;
     Evidence: "evidence", "evidence", Folder, Records, Anywhere, Retire;

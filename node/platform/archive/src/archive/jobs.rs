@@ -82,6 +82,12 @@ impl Archive {
         }
     }
 
+    pub fn wake_all(&self) {
+        for job in self.jobs().by_name.lock().values() {
+            job.woken.notify_one();
+        }
+    }
+
     /// Records the result of work outside [`keep_saved`](Self::keep_saved). An error is a problem until the next success.
     pub fn report<T>(&self, job: &'static str, result: &Result<T>) {
         let failure = result.as_ref().err().map(ArchiveError::detail);
