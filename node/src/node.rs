@@ -8,8 +8,10 @@ use std::time::Duration;
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
 use graticule_node_admin::StartLog;
+use graticule_node_archive::Archive;
 use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_control::disks::Disks;
 use graticule_node_data::DataDirectory;
 use graticule_node_evidence::Recorder;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
@@ -69,6 +71,9 @@ pub struct Node {
     phase: watch::Sender<Phase>,
     endpoint_guard: Option<EndpointGuard>,
     control: Vec<Task>,
+    /// The tasks that save usage, calls and evidence. They end before the others if peers fetch the last records.
+    recording: Vec<Task>,
+    disks: Arc<Disks>,
     workers: Vec<Worker>,
     /// Stopped last, because workers write their remaining entries when they stop.
     access_log: Option<AccessLog>,
@@ -198,7 +203,7 @@ impl Node {
     pub(crate) async fn ailments(&self, limit: Duration) -> Vec<String> {
         let silent = self.shared.liveness.silent(limit).await;
         let workers = silent.into_iter().map(|worker| format!("worker {worker} does not answer"));
-        let ended = self.control.iter().any(Task::has_ended);
+        let ended = self.control.iter().chain(&self.recording).any(Task::has_ended);
         workers.chain(ended.then(|| "a task of the control runtime has stopped".to_owned())).collect()
     }
 
@@ -215,10 +220,17 @@ impl Node {
     /// buckets of slow budgets, and exports the last telemetry. A worker that has not stopped within a second is abandoned and ends with
     /// the process.
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
-        self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(shutdown_reason));
+        if let Some(own) = self.shared.copies().map(|copies| copies.own().clone()) {
+            if self.drain_control.has_ended_by_order() {
+                Box::pin(self.hand_over_records(&own)).await;
+            }
+            own.close();
+        }
+        self.shared.drain.finish();
         let endpoint_guard = self.endpoint_guard.take();
-        let control = std::mem::take(&mut self.control);
+        let mut control = std::mem::take(&mut self.control);
+        control.append(&mut self.recording);
         let control_ends = async {
             if let Some(endpoint_guard) = endpoint_guard {
                 endpoint_guard.close_and_wait(shutdown_reason, control).await;
@@ -230,15 +242,7 @@ impl Node {
             tracing::error!("worker did not stop in time; exiting without it");
             self.workers.clear();
         }
-        if let Some(usage) = self.usage.take() {
-            usage.finish().await;
-        }
-        if let Some(recorder) = self.evidence.take() {
-            recorder.finish().await;
-        }
-        if let Some(calls) = self.calls.take() {
-            calls.finish().await;
-        }
+        self.finish_records().await;
         if let Some(log) = self.access_log.take() {
             log.finish().await;
         }
@@ -258,6 +262,33 @@ impl Node {
             exporter.finish().await;
         }
     }
+
+    /// Saves the last records while the control tunnels are still open, so that peers can fetch them.
+    async fn hand_over_records(&mut self, own: &Archive) {
+        self.recording.clear();
+        // The caller logs a worker that does not stop.
+        let _ = timeout(STOP_TIMEOUT, self.phase.closed()).await;
+        self.finish_records().await;
+        let jobs = own.finish().await;
+        let status = self.disks.complete_copies(Vec::new(), HAND_OVER_TIMEOUT).await.unwrap_or_default();
+        if !jobs.is_empty() || status.lag.is_some() || status.dead.is_some() {
+            tracing::error!(?jobs, ?status, "stopping before everything is copied; keep this node's disk");
+        } else if !status.holders.is_empty() {
+            tracing::info!(holders = ?status.holders, "everything that may be copied is copied");
+        }
+    }
+
+    async fn finish_records(&mut self) {
+        if let Some(usage) = self.usage.take() {
+            usage.finish().await;
+        }
+        if let Some(recorder) = self.evidence.take() {
+            recorder.finish().await;
+        }
+        if let Some(calls) = self.calls.take() {
+            calls.finish().await;
+        }
+    }
 }
 
 impl Drop for Node {
@@ -266,7 +297,8 @@ impl Drop for Node {
         self.phase.send_replace(Phase::Ended(ShutdownReason::Stopped));
         self.endpoint_guard.take();
         self.control.clear();
-        if let Some(archive) = self.shared.archive() {
+        self.recording.clear();
+        if let Some(archive) = self.shared.own_archive() {
             archive.close();
         }
         for worker in &mut self.workers {
@@ -292,3 +324,5 @@ impl GossipCodec {
 const STOP_TIMEOUT: Duration = TUNNEL_CLOSE_TIMEOUT.saturating_mul(2);
 /// How long a stopping node waits for the changes that its stores have queued.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a drained node waits for its peers to fetch its last records.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -108,7 +108,7 @@ fn crash_at_any_moment_is_a_gap_that_contains_every_lost_request() {
 }
 
 #[test]
-fn full_disk_is_a_gap_until_it_has_room_and_a_lost_disk_for_good() {
+fn full_disk_is_a_gap_until_it_has_room_and_a_lost_disk_only_since_its_last_record() {
     simulate(3, async |fleet| {
         let machine = fleet.machine(IE).unwrap();
         let disk = machine.host().disk();
@@ -124,6 +124,8 @@ fn full_disk_is_a_gap_until_it_has_room_and_a_lost_disk_for_good() {
         let freed = audit(&fleet, DE, "union").await;
         assert_eq!((freed.verdict, counts(&freed, "served")), (Verdict::Consistent, [1, 6, 0]), "{freed}");
 
+        // The copy has failed while the disk was full, and is retried after a pause.
+        sleep(20 * SECOND).await;
         machine.crash();
         machine.lose_disk();
         enable_evidence(machine);
@@ -131,8 +133,8 @@ fn full_disk_is_a_gap_until_it_has_room_and_a_lost_disk_for_good() {
         machine.start().await.unwrap();
         settle(&fleet).await;
         let lost = audit(&fleet, DE, "union").await;
-        assert_eq!((lost.verdict, counts(&lost, "served")), (Verdict::Incomplete, [1, 0, 0]), "{lost}");
-        assert!(lost.findings.iter().any(|found| found.kind == FindingKind::MissingNode), "{lost}");
+        assert_eq!((lost.verdict, counts(&lost, "served")), (Verdict::Incomplete, [1, 6, 0]), "{lost}");
+        assert!(lost.findings.iter().all(|found| found.node.as_deref() == Some(IE)), "{lost}");
     });
 }
 

@@ -29,7 +29,7 @@ impl Change {
         let nodes = self.targets.iter().filter_map(|target| target.node.as_ref()).map(ToString::to_string);
         let regions =
             self.targets.iter().filter_map(|target| target.region.as_ref()).map(ToString::to_string);
-        ForecastQuery { nodes: join(nodes.collect()), regions: join(regions.collect()) }
+        ForecastQuery { nodes: join(nodes.collect()), regions: join(regions.collect()), copies: None }
     }
 }
 
@@ -177,7 +177,8 @@ mod tests {
     fn forecast_for_regions_names_no_nodes() {
         let mut state = testing::state("fleet");
         let _ = press(&mut state, "  d");
-        let query = ForecastQuery { nodes: None, regions: Some("ap-south,eu-central".to_owned()) };
+        let query =
+            ForecastQuery { nodes: None, regions: Some("ap-south,eu-central".to_owned()), copies: None };
         assert_eq!(state.take_commands(), [Command::Forecast(query)]);
     }
 

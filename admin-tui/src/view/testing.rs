@@ -195,7 +195,7 @@ pub(crate) fn events() -> Vec<Event> {
 
 /// Returns a forecast for draining this node.
 pub(crate) fn forecast(node: &str) -> Event {
-    let query = ForecastQuery { nodes: Some(node.to_owned()), regions: None };
+    let query = ForecastQuery { nodes: Some(node.to_owned()), regions: None, copies: None };
     answer(Answer::Forecast(
         query,
         Ok(read(json!({

@@ -77,6 +77,8 @@ pub struct Announcement {
     pub has_tokens: bool,
     /// Whether it exchanges reports about the buckets of rate limits.
     pub shares_buckets: bool,
+    /// Whether it holds copies of the usage, calls and evidence of other nodes.
+    pub keeps_copies: bool,
 }
 
 impl Announcement {
@@ -96,6 +98,7 @@ impl Announcement {
             orders_certificates: false,
             has_tokens: false,
             shares_buckets: false,
+            keeps_copies: false,
         }
     }
 }

@@ -17,7 +17,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
 
-use super::{AdminState, models, name_servers, pools, primaries, responses, unconfirmed_rules};
+use super::{AdminState, copies, models, name_servers, pools, primaries, responses, unconfirmed_rules};
 
 /// Returns the problems that this node finds in its own state, such as failing backends and expiring certificates. This
 /// takes a while with many tenants, so call it on the background thread.
@@ -97,6 +97,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     });
     findings.extend(local::stores(state.peers.node.as_str(), state.peers.region.as_str(), stores.collect()));
     findings.extend(archive(state));
+    findings.extend(copies::finding(state));
     findings.extend(clock(state));
     findings
 }

@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_api::{
-    EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion, List, Problem, Reported,
-    Status, Traffic,
+    CopyStep, EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion, List, Problem,
+    Reported, Status, Traffic,
 };
 use graticule_node_base::RegionIndex;
 use graticule_node_control::problems::{ProblemKind, no_live_node, unknown_node};
@@ -21,10 +21,10 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::forecast::{self, RegionNodes, ServedRate};
 use tokio::time::timeout;
 
-use super::AdminState;
 use super::lists::{FleetList, ListKey};
 use super::problems::AdminError;
 use super::query::Query;
+use super::{AdminState, copies};
 
 /// Estimates what happens if the nodes of `query` leave.
 pub(super) async fn get(
@@ -37,11 +37,16 @@ pub(super) async fn get(
     let status = open(List::Status);
     let traffic = open(List::Traffic);
     // Rates that are unknown by then are left out of the forecast.
-    let _ = timeout(RATES_TIMEOUT, rates_are_known(&state, &status, &traffic)).await;
+    let waiting = timeout(RATES_TIMEOUT, rates_are_known(&state, &status, &traffic));
+    let checking = async {
+        let Some(step) = query.copies else { return Vec::new() };
+        Box::pin(copies::check(&state, &leaving, step == CopyStep::Complete, bearer(&headers))).await
+    };
+    let (_, copies) = tokio::join!(waiting, checking);
     let background = Arc::clone(&state.background);
     let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
     let failed = |_| ProblemKind::Panicked.with("the forecast failed; see the log of this node");
-    Ok(Json(forecast.await.map_err(failed)?))
+    Ok(Json(Forecast { copies, ..forecast.await.map_err(failed)? }))
 }
 
 /// Waits until every reachable node has reported its rates, for which it needs two samples.
@@ -188,6 +193,7 @@ fn described(snapshot: &Snapshot, nodes: &[RegionNodes], forecast: &forecast::Fo
         refused_count: forecast.refused.len(),
         unknown: Vec::new(),
         endangered_majority: None,
+        copies: Vec::new(),
     }
 }
 

@@ -37,6 +37,7 @@ mod budgets;
 mod capacity;
 mod certificates;
 mod connection_slots;
+mod copies;
 mod cordon;
 mod debug;
 mod demand;

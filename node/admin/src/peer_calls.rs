@@ -9,7 +9,8 @@ use graticule_node_control::{
 };
 
 use super::{
-    AdminState, capacity, cordon, debug, demand, disconnect, drain, forget, lists, survey, waf_blocks, why,
+    AdminState, capacity, copies, cordon, debug, demand, disconnect, drain, forget, lists, survey,
+    waf_blocks, why,
 };
 
 /// Returns the router with every call that other nodes can make, whichever features are enabled.
@@ -17,6 +18,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     let AdminState { shared, peers, history, .. } = &**state;
     let mut router = CallRouter::new(peers.clone(), state.access.tokens.clone());
     capacity::add_calls(&mut router, state);
+    copies::add_calls(&mut router, state);
     cordon::add_calls(&mut router, state);
     debug::add_calls(&mut router, state);
     demand::add_calls(&mut router, state);

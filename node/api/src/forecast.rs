@@ -16,6 +16,31 @@ pub struct ForecastQuery {
     /// The names of regions, separated by commas. All their live nodes would leave.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub regions: Option<String>,
+    /// Also reports whether other nodes have copies of the records of these nodes, which can take 20 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<CopyStep>,
+}
+
+/// What a forecast does about the copies of the nodes that would leave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyStep {
+    /// Waits for the present holders.
+    Check,
+    /// Has nodes that stay take over the copies first. Other nodes require an operator's token for this.
+    Complete,
+}
+
+/// Whether the records of a node would outlive its disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CopyCheck {
+    /// The node that would leave.
+    #[schemars(with = "String")]
+    pub node: NodeName,
+    /// Whether its copy is not whole, although it could be.
+    pub is_behind: bool,
+    /// A sentence that names the holders, or what they lack.
+    pub summary: String,
 }
 
 /// The estimated effect of nodes leaving, based on the requests of about the last 5 s.
@@ -41,6 +66,9 @@ pub struct Forecast {
     /// Present if the voters that stay would be no majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endangered_majority: Option<EndangeredMajority>,
+    /// If the query has `copies`, one for each node that records anything and has no bucket.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CopyCheck>,
 }
 
 /// The voters of a history that loses its majority, unless other nodes take over votes first.
@@ -107,6 +135,9 @@ impl fmt::Display for Forecast {
         if !self.unknown.is_empty() {
             let nodes: Vec<_> = self.unknown.iter().map(NodeName::as_str).collect();
             writeln!(f, "the requests of {} are not known", nodes.join(", "))?;
+        }
+        for check in &self.copies {
+            writeln!(f, "{}", check.summary)?;
         }
         Ok(())
     }

@@ -60,7 +60,9 @@ pub use drain::{DialQuery, DrainQuery, Drained};
 pub use evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
-pub use forecast::{EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion};
+pub use forecast::{
+    CopyCheck, CopyStep, EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion,
+};
 pub use forget::{ForgetQuery, Forgotten, UnconfirmedForget};
 pub use gap::{Gap, GapCause};
 pub use latencies::Latencies;

@@ -131,7 +131,7 @@ async fn forecast(caller: Caller<'_>, query: &DrainQuery) -> Result<Forecast, Fa
     let nodes = call_as(caller, &client::nodes()).await?;
     let absent = nodes.iter().filter(|node| node.alive && (node.cordoned || is_selected(node)));
     let names: Vec<_> = absent.map(|node| node.name.as_str()).collect();
-    let query = ForecastQuery { nodes: Some(names.join(",")), regions: None };
+    let query = ForecastQuery { nodes: Some(names.join(",")), regions: None, copies: None };
     // A cordoned node still votes.
     Ok(Forecast { endangered_majority: None, ..call_as(caller, &client::forecast(&query)).await? })
 }

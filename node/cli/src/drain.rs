@@ -1,6 +1,6 @@
 //! `graticule drain` and `graticule undrain`: shut down nodes gracefully, or cancel that.
 
-use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery, Tenant, client};
+use graticule_node_api::{CopyCheck, CopyStep, DrainQuery, Drained, Forecast, ForecastQuery, Tenant, client};
 
 use super::client::{Caller, block_on, call_as};
 use super::confirmation::Confirmation;
@@ -47,7 +47,7 @@ pub(super) fn drain(options: &DrainOptions) -> Result<(), Failure> {
     let caller = admin.about(target.as_deref())?;
     let query = block_on(query(caller, target.as_deref()))??;
     // The nodes are drained even if the consequences are unknown.
-    let Consequences { texts, refused } = block_on(consequences(caller, &query))?;
+    let Consequences { texts, refused, copies } = block_on(consequences(caller, &query))?;
     if let Some(tenants) = refused
         && !options.yes
         && is_interactive()
@@ -61,7 +61,20 @@ pub(super) fn drain(options: &DrainOptions) -> Result<(), Failure> {
         let confirmed = results.into_iter().filter(|result| result.unconfirmed().is_none());
         block_on(wait::until_left(admin.at(), confirmed.map(|result| result.node).collect()))??;
     }
-    Ok(())
+    require_whole(&copies)
+}
+
+/// Fails if a copy is not whole, although it could be.
+fn require_whole(copies: &[CopyCheck]) -> Result<(), Failure> {
+    let behind: Vec<_> =
+        copies.iter().filter(|check| check.is_behind).map(|check| check.node.as_str()).collect();
+    if behind.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "other nodes lack records of {}; delete no disk before `graticule drain --dry-run` succeeds for its node",
+        listed(&behind)
+    )))
 }
 
 /// Cancels the drain of the selected nodes.
@@ -93,21 +106,23 @@ fn predict(options: &UndrainOptions) -> Result<(), Failure> {
     let admin = options.admin.about(options.target.as_deref())?;
     let forecast = block_on(async {
         let query = query(admin, options.target.as_deref()).await?;
-        call_as(admin, &client::forecast(&forecast_query(&query))).await
+        call_as(admin, &client::forecast(&forecast_query(&query, CopyStep::Check))).await
     })??;
     if options.admin.json {
-        return print_json(&forecast);
+        print_json(&forecast)?;
+        return require_whole(&forecast.copies);
     }
     let text = forecast.to_string();
     print(if text.is_empty() { "nothing else changes" } else { text.trim_end() });
     block_on(advice_on_primaries(admin, &forecast))?.iter().for_each(print);
-    Ok(())
+    require_whole(&forecast.copies)
 }
 
-fn forecast_query(query: &DrainQuery) -> ForecastQuery {
+fn forecast_query(query: &DrainQuery, copies: CopyStep) -> ForecastQuery {
     ForecastQuery {
         nodes: query.node.as_ref().map(ToString::to_string),
         regions: query.region.as_ref().map(ToString::to_string),
+        copies: Some(copies),
     }
 }
 
@@ -131,6 +146,7 @@ struct Consequences {
     texts: Vec<String>,
     /// The first tenants that would lose their last node, if there are any.
     refused: Option<String>,
+    copies: Vec<CopyCheck>,
 }
 
 async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
@@ -138,7 +154,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
     let tenants = tenants.unwrap_or_default();
     let warning = stranded(query, &tenants);
     // A forecast that fails must not prevent the drain.
-    let forecast = call_as(admin, &client::forecast(&forecast_query(query))).await.ok();
+    let forecast = call_as(admin, &client::forecast(&forecast_query(query, CopyStep::Complete))).await.ok();
     let refused = match &forecast {
         Some(forecast) if forecast.refused_count > 0 => Some(forecast.refused_tenants()),
         _ => only_served_by(query, &tenants),
@@ -147,6 +163,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
         Some(forecast) => advice_on_primaries(admin, forecast).await,
         None => Vec::new(),
     };
+    let copies = forecast.as_ref().map(|forecast| forecast.copies.clone()).unwrap_or_default();
     let forecast = forecast.map(|forecast| Forecast {
         // Warnings cover the rest.
         refused_count: if warning.is_some() { 0 } else { forecast.refused_count },
@@ -158,6 +175,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
     Consequences {
         texts: forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).chain(advice).collect(),
         refused,
+        copies,
     }
 }
 

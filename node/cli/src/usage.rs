@@ -187,7 +187,7 @@ impl<'a> Report<'a> {
     }
 }
 
-/// Adds the totals of each departed disk once, from a node of its region. Returns the gaps that remain.
+/// Adds the totals of each departed disk once, from a node of its region or one with its copy. Returns the gaps that remain.
 async fn add_departed(
     nodes: &Nodes<'_>,
     mut query: UsageQuery,
@@ -200,8 +200,16 @@ async fn add_departed(
         Some(disk) => counted.insert(disk.clone()),
         None => general.insert((gap.cause, gap.region.clone())),
     });
+    let (lost, gaps): (Vec<_>, Vec<_>) =
+        gaps.into_iter().partition(|gap| gap.cause == GapCause::LostDisk && gap.disk.is_some());
     let (archived, mut gaps): (Vec<_>, Vec<_>) =
         gaps.into_iter().partition(|gap| gap.cause == GapCause::ArchiveUnavailable && gap.disk.is_some());
+    for gap in lost {
+        query.disk.clone_from(&gap.disk);
+        let copy = best_copy(nodes, &query).await;
+        gaps.extend(copy.as_ref().map_or_else(|| vec![gap], |copy| copy.gaps.clone()));
+        parts.extend(copy);
+    }
     let (false, Some(first)) = (archived.is_empty(), nodes.values().next()) else { return Ok(gaps) };
     let mut readers = call_as(*first, &client::nodes()).await?;
     readers.retain(|reader| nodes.contains_key(reader.name.as_str()));
@@ -220,6 +228,16 @@ async fn add_departed(
         gaps.extend(remaining);
     }
     Ok(gaps)
+}
+
+/// Returns the totals of a disk from the copy whose gap begins last, or else from the one with the most tenants.
+async fn best_copy(nodes: &Nodes<'_>, query: &UsageQuery) -> Option<UsageTotals> {
+    let call = client::usage(query);
+    // Nodes without a copy refuse the call.
+    let copies = join_all(nodes.values().map(|node| call_as(*node, &call))).await.into_iter().flatten();
+    copies.max_by_key(|copy| {
+        (copy.gaps.is_empty(), copy.gaps.first().map(|gap| gap.start.clone()), copy.totals.len())
+    })
 }
 
 impl NodesOptions {

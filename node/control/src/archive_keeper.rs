@@ -34,8 +34,9 @@ pub struct ArchiveKeeper {
 
 /// Returns what the node's present documents say.
 pub fn permission(shared: &NodeState, tenant: &TenantLife, class: DataClass) -> Permission {
-    let Some(archive) = shared.archive() else { return Permission::Unknown };
-    match is_permitted(&shared.snapshot(), archive.countries(), tenant, class) {
+    let none = BTreeSet::new();
+    match is_permitted(&shared.snapshot(), shared.archive().map_or(&none, Archive::countries), tenant, class)
+    {
         Some(true) => Permission::Permitted,
         Some(false) => Permission::Forbidden,
         None if shared.erased_lives().covers(tenant.id.as_str(), &tenant.life) => Permission::Erased,

@@ -24,6 +24,7 @@ use crate::history::HistoryHandle;
 use crate::peer_calls::Peers;
 
 mod archive;
+mod copies;
 mod exchange;
 mod gather;
 mod list;
@@ -31,6 +32,8 @@ mod moves;
 mod table;
 
 pub use archive::{Checkpoint, DiskArchive, Folder, Object};
+pub use copies::CopyStatus;
+use copies::Copying;
 pub use exchange::add_calls;
 pub use gather::{Gathered, Part, Subject};
 pub use list::fingerprint;
@@ -71,6 +74,7 @@ pub struct Disks {
     /// Counts the objects that this process has tried to write.
     serial: AtomicU64,
     published: ArcSwap<Published>,
+    copying: Copying,
 }
 
 #[derive(Debug)]
@@ -126,6 +130,7 @@ impl Disks {
             has_read_archive: AtomicBool::new(false),
             serial: AtomicU64::new(0),
             published: ArcSwap::from_pointee(Published::new(list)),
+            copying: Copying::default(),
         })
     }
 
@@ -157,6 +162,10 @@ impl Disks {
 
     /// Returns whether this node looks after these figures in the archive. For a moment, two nodes may think so.
     pub fn is_responsible_for(&self, figures: Figures) -> bool {
+        // Each holder looks after its own copies.
+        if self.peers.shared.archive().is_none() {
+            return true;
+        }
         let view = Arc::clone(&self.peers.view.borrow());
         !self.list().disks.values().any(|record| {
             record.region == self.peers.region
@@ -177,7 +186,11 @@ impl Disks {
             };
             return !self.list().disks.values().any(has_other);
         }
-        !is_final && self.now_s() < departed.span().until_s.saturating_add(STOP_TIME_S_MAX)
+        // A node that restarts does not wait for its copies, so it returns with more than they have.
+        let list = self.list();
+        let last = list.latest().get(&departed.node).and_then(|disk| list.disks.get(disk));
+        let may_have_more = departed.archive == ArchiveUse::None && last == Some(departed);
+        !is_final && (may_have_more || self.now_s() < departed.span().until_s.saturating_add(STOP_TIME_S_MAX))
     }
 
     /// Adds what this node has observed to the list.

@@ -9,6 +9,7 @@ use graticule_node_acme as acme;
 use graticule_node_admin::{self as admin, AdminState, StartLog};
 use graticule_node_atomics::StreakEvent;
 use graticule_node_calls::CallLog;
+use graticule_node_control::disks::Disks;
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::peers::{self, Mesh, Tracking};
@@ -73,6 +74,7 @@ pub(super) struct Control {
     /// The history of documents, if this node takes part in it.
     pub(super) history: Option<HistoryHandle>,
     pub(super) exporter: Option<Exporter>,
+    pub(super) disks: Arc<Disks>,
 }
 
 /// What this node knows about the others, and about their documents.
@@ -140,7 +142,8 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
     tasks.extend(history.into_iter().chain(certificates));
     tasks.extend([zone, uploads, task::spawn("members", members)]);
-    Ok(Control { tasks, view: fleet.view, history: fleet.history, exporter })
+    let disks = Arc::clone(&services.tenants.disks);
+    Ok(Control { tasks, view: fleet.view, history: fleet.history, exporter, disks })
 }
 
 /// What the tasks need that maintain and publish this node's own state.

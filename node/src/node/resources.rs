@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
-use graticule_node_archive::{Archive, DataClass, Owner, Permission, TenantLife};
+use graticule_node_archive::{Archive, Copies, DataClass, Owner, Permission, TenantLife};
 use graticule_node_atomics::{PeerId, StreakEvent};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::archive_keeper;
@@ -247,16 +247,24 @@ impl Loader {
     }
 
     fn open_archive(&self, shared: &Arc<NodeState>) -> Result<(), StartError> {
-        let Some(config) = &self.config.archive else { return Ok(()) };
-        let world = World { net: self.net.unguarded(), ..self.world.clone() };
-        let own = self.identity.own();
-        let owner = Owner { mesh: own.mesh.to_string(), region: own.region.to_string() };
         let state = Arc::downgrade(shared);
         let rules = move |tenant: &TenantLife, class: DataClass| {
             state
                 .upgrade()
                 .map_or(Permission::Unknown, |shared| archive_keeper::permission(&shared, tenant, class))
         };
+        let is_needed = self.config.has_records() && self.config.archive.is_none();
+        let calls_bytes = self.config.calls.as_ref().map_or(0, |calls| calls.bytes_max);
+        let calls_bytes_max = calls_bytes.max(CALL_LOG_BYTES_MIN) * CALL_LOGS_COPIED_MAX;
+        let clock = Arc::clone(&self.world.clock);
+        let copies = Copies::open(&self.data, clock, is_needed, calls_bytes_max, Box::new(rules.clone()));
+        let copies = copies.map_err(StartError::thread)?;
+        shared.copies.get_or_init(|| copies);
+
+        let Some(config) = &self.config.archive else { return Ok(()) };
+        let world = World { net: self.net.unguarded(), ..self.world.clone() };
+        let own = self.identity.own();
+        let owner = Owner { mesh: own.mesh.to_string(), region: own.region.to_string() };
         let archive = Archive::open(&world, config, self.threads, Some(owner), Box::new(rules))?;
         shared.archive.get_or_init(|| archive);
         Ok(())
@@ -293,3 +301,6 @@ impl Loader {
 /// Maximum number of queued reports of backends with consecutive failures. Dropped ones are repeated
 /// after further failures.
 const FAILING_MAX: usize = 256;
+/// The calls in all copies may take as much room as this many call logs, which count with at least the following size.
+const CALL_LOGS_COPIED_MAX: u64 = 6;
+const CALL_LOG_BYTES_MIN: u64 = 1 << 30;

@@ -59,7 +59,7 @@ async fn hand_over(history: &HistoryHandle, drain_control: &DrainControl) {
 fn announce(shared: &NodeState, deadline: Moment) {
     shared.drain_deadline.store(Some(Arc::new(deadline)));
     shared.drain.begin();
-    if let Some(archive) = shared.archive() {
+    if let Some(archive) = shared.own_archive() {
         archive.begin_drain();
     }
     shared.republish();

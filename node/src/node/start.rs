@@ -122,7 +122,7 @@ impl Started {
             calls: calls.clone(),
             evidence: evidence.clone(),
         };
-        let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
+        let Control { tasks: control, view, history, exporter, disks } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
         let mut node = Node {
             addresses,
@@ -134,6 +134,8 @@ impl Started {
             phase,
             endpoint_guard,
             control,
+            recording: Vec::new(),
+            disks,
             workers,
             access_log,
             exporter,
@@ -176,10 +178,10 @@ impl Node {
         let joining = shutdown::join(shared, history, expects_peers);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         let saving = self.usage.clone().map(|usage| usage.run(Arc::clone(&self.shared)));
-        self.control.extend(saving.map(|saving| task::spawn("usage", saving)));
-        self.control.extend(self.calls.clone().map(|calls| task::spawn("calls", calls.run())));
+        self.recording.extend(saving.map(|saving| task::spawn("usage", saving)));
+        self.recording.extend(self.calls.clone().map(|calls| task::spawn("calls", calls.run())));
         let recording = self.evidence.clone().map(|recorder| recorder.run(self.view.clone()));
-        self.control.extend(recording.map(|recording| task::spawn("evidence", recording)));
+        self.recording.extend(recording.map(|recording| task::spawn("evidence", recording)));
     }
 }
 

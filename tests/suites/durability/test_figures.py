@@ -34,15 +34,15 @@ class Directories:
 
 class Figures(Case):
     def begin(self, name: str, region: str, has_archive: bool = True, period: str = "24h") -> Node:
-        """Starts the only voter in the EU, and returns a second node."""
+        """Starts the only voter in the EU, and returns a second node. The first has an archive, so it holds no copies."""
         directory = self.directory / name
         directory.mkdir()
         self.enterContext(backend())
         self.archives = Directories(directory)
         self.cloud = self.enterContext(Cloud(directory, self.archives, sorted({EU, region})))
         self.cloud.settings = self.cloud.settings.replace('usage.period = "5s"', f'usage.period = "{period}"')
-        for place in EU, region:
-            self.cloud.new_machine(place, has_documents=True, has_archive=has_archive)
+        self.cloud.new_machine(EU, has_documents=True)
+        self.cloud.new_machine(region, has_documents=True, has_archive=has_archive)
         self.cloud.start_history(all_vote=False)
         self.first, second = self.cloud
         self.keys = {"acme": self.cloud.sign_up("acme")}

@@ -29,6 +29,7 @@ impl Announcement {
         format.extend(self.orders_certificates.then(|| ACME.to_owned()));
         format.extend(self.has_tokens.then(|| TOKENS.to_owned()));
         format.extend(self.shares_buckets.then(|| BUCKETS.to_owned()));
+        format.extend(self.keeps_copies.then(|| COPIES.to_owned()));
         vec![
             (REGION, self.region.to_string()),
             (MESH, format!("{} {}", self.mesh.base, self.mesh.workers)),
@@ -84,6 +85,7 @@ impl Announcement {
             orders_certificates: lookup(FORMAT).is_some_and(|value| value.split(' ').nth(1) == Some(ACME)),
             has_tokens: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == TOKENS)),
             shares_buckets: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == BUCKETS)),
+            keeps_copies: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == COPIES)),
         })
     }
 }
@@ -147,6 +149,7 @@ const ACME: &str = "acme";
 /// A further word of `format`, after `acme`.
 const TOKENS: &str = "tokens";
 const BUCKETS: &str = "buckets";
+const COPIES: &str = "copies";
 const YES: &str = "yes";
 const NO: &str = "no";
 

@@ -4,7 +4,8 @@ use super::*;
 use crate::tests::{member, state};
 
 fn selected(nodes: Option<&str>, regions: Option<&str>) -> Result<Vec<String>, Problem> {
-    let query = ForecastQuery { nodes: nodes.map(str::to_owned), regions: regions.map(str::to_owned) };
+    let query =
+        ForecastQuery { nodes: nodes.map(str::to_owned), regions: regions.map(str::to_owned), copies: None };
     Ok(leaving(&state().0, &query)?.iter().map(ToString::to_string).collect())
 }
 

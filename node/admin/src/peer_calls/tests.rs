@@ -83,6 +83,7 @@ fn describe(access: &Access) -> String {
         Access::Reader(tenant) => format!("reader of {tenant}"),
         Access::ReaderOrPortal(tenant, life) => format!("reader or portal of {tenant} in life {life}"),
         Access::RegionsOf(tenant) => format!("regions of {tenant}"),
+        Access::Region(region) => format!("region {region}"),
     }
 }
 
@@ -90,7 +91,7 @@ fn describe(access: &Access) -> String {
 fn refusal(access: &str, region: &str, token: Option<&str>) -> Option<u16> {
     let permitted: &[&str] = match access.split(' ').next().unwrap() {
         "member" => return None,
-        "regions" => return (region != "eu").then_some(409),
+        "regions" | "region" => return (region != "eu").then_some(409),
         "viewer" => &["viewer", "operator"],
         "operator" => &["operator"],
         "purger" => &["acme-purger", "operator"],

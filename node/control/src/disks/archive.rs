@@ -7,14 +7,16 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_archive::{Archive, ArchiveError, Bundle, DataClass, Entry, Lookup, TenantLife};
 use graticule_node_data::DiskId;
+use graticule_node_policy::policy::TenantId;
 use serde::{Deserialize, Serialize};
 
 use super::table::decode_rows;
-use super::{DiskList, Disks, Rows, Span, Table};
+use super::{ArchiveUse, DiskList, Disks, Rows, Span, Table, is_live};
 
-/// Reads and writes the archived rows of disks in this region's object storage. Cheap to clone.
+/// Reads and writes the archived rows of disks in this region's object storage, or in the copy of one disk. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DiskArchive {
     pub disks: Arc<Disks>,
@@ -60,9 +62,37 @@ impl DiskArchive {
     /// How often a node without news writes a checkpoint, which limits the gap after a crash.
     pub const IDLE_INTERVAL_S: u64 = 600;
 
-    /// Returns `None` if the node has no archive.
+    /// Returns where this node saves; `None` if it has no archive and records nothing.
     pub fn of(disks: &Arc<Disks>) -> Option<Self> {
-        Some(Self { archive: disks.peers.shared.archive()?.clone(), disks: Arc::clone(disks) })
+        Some(Self { archive: disks.peers.shared.own_archive()?.clone(), disks: Arc::clone(disks) })
+    }
+
+    /// Returns the bucket or the copy in which this node can read a disk, unless that withholds the figures of `tenant`.
+    pub fn of_disk(disks: &Arc<Disks>, disk: DiskId, tenant: Option<&TenantId>) -> Option<Self> {
+        let shared = &disks.peers.shared;
+        let archive = match disks.list().disks.get(&disk) {
+            Some(record) if record.archive == ArchiveUse::None => {
+                let copies =
+                    shared.copies().filter(|copies| tenant.is_none() || !copies.withholds(disk, tenant))?;
+                copies.archive(disk)?
+            }
+            Some(record) if record.region != disks.peers.region => return None,
+            _ => shared.archive()?.clone(),
+        };
+        Some(Self { archive, disks: Arc::clone(disks) })
+    }
+
+    /// Returns this node's copies of departed disks, each with its region. No other node expires what they have.
+    pub fn departed_copies(disks: &Arc<Disks>) -> Vec<(Self, RegionName)> {
+        let held = disks.peers.shared.copies().map(|copies| copies.disks()).unwrap_or_default();
+        let (list, view) = (disks.list(), Arc::clone(&disks.peers.view.borrow()));
+        let open = |disk: DiskId| {
+            let record =
+                list.disks.get(&disk).filter(|record| disk != disks.own && !is_live(record, &view))?;
+            let archive = Self::of_disk(disks, disk, None).filter(|it| it.archive.is_copy())?;
+            Some((archive, record.region.clone()))
+        };
+        held.into_iter().filter_map(open).collect()
     }
 
     pub fn inner(&self) -> &Archive {
@@ -176,6 +206,10 @@ impl DiskArchive {
         for object in objects {
             match self.archive.get_section(&object.name, tenant, folder.class).await? {
                 Lookup::Found(section) => sections.push(section),
+                // Another holder may still have the key.
+                Lookup::Deleted if self.archive.is_copy() => {
+                    return Err(ArchiveError::local("the copy lacks a data key"));
+                }
                 Lookup::NoSection | Lookup::Deleted => {}
                 Lookup::NoBundle => return Err(merged_meanwhile()),
             }

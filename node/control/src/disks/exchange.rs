@@ -10,7 +10,7 @@ use graticule_node_archive::{Archive, ArchiveError};
 use graticule_node_runtime::task::Task;
 use tokio::time::{sleep, timeout};
 
-use super::{DiskList, Disks, fingerprint};
+use super::{DiskList, Disks, copies, fingerprint};
 use crate::peer_calls::{Access, CallError, CallRefusal, CallRouter, LargeJson, PeerCall};
 use crate::service::supervise;
 
@@ -18,6 +18,7 @@ use crate::service::supervise;
 struct ListCall(u64);
 
 pub fn add_calls(router: &mut CallRouter, disks: &Arc<Disks>) {
+    copies::add_calls(router, disks);
     router.add(disks, async |disks: &Arc<Disks>, ListCall(digest): ListCall| {
         let published = disks.published.load();
         Ok::<_, CallRefusal>(if published.digest == digest {
@@ -43,6 +44,12 @@ impl Disks {
             });
         }
         Some(supervise("disks", Arc::clone(self), async |disks| disks.follow_peers().await))
+    }
+
+    /// Keeps the copies of disks whole until the task is dropped.
+    pub fn start_copies(self: &Arc<Self>) -> Option<Task> {
+        let handles = (Arc::clone(self), Arc::clone(self.peers.shared.copies()?));
+        Some(supervise("copies", handles, async |(disks, copies)| disks.keep_copies(copies).await))
     }
 
     /// Asks one peer at a time: soon if its disk is unknown, and otherwise rarely.

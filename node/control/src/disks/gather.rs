@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::copies::rank;
 use super::list::{Event, Loss, tenant_fingerprint};
 use super::{ArchiveUse, Checkpoint, DiskList, DiskRecord, Disks, Figures, Span};
 use crate::peer_calls::{Answers, CallError, LargeJson};
@@ -101,8 +102,15 @@ impl Disks {
         let mut readings = Vec::new();
         for (&disk, record) in &list.disks {
             if !present.contains(&disk) && subject.may_be_on(record) {
-                let reader = self.reader(&list, &sources, record);
-                let asking = reader.map(|reader| Box::pin(ask(reader, disk, record.node.clone())));
+                let readers = if record.archive == ArchiveUse::None {
+                    self.holders(&sources, &subject, disk, record)
+                } else {
+                    Vec::from_iter(self.reader(&list, &sources, record))
+                };
+                let asking: Vec<_> = readers
+                    .into_iter()
+                    .map(|reader| Box::pin(ask(reader, disk, record.node.clone())))
+                    .collect();
                 readings.push(async move { (disk, self.read(disk, asking, deadline).await) });
             }
         }
@@ -182,25 +190,44 @@ impl Disks {
         sources: &[(NodeName, Source)],
         departed: &DiskRecord,
     ) -> Option<NodeName> {
-        if departed.archive == ArchiveUse::None {
-            return None;
-        }
         let live = sources.iter().filter_map(|(_, source)| list.disks.get(&source.disk));
         live.filter(|record| record.region == departed.region && record.archive != ArchiveUse::None)
             .max_by_key(|record| (record.archive == ArchiveUse::Read, record.node == self.peers.node))
             .map(|record| record.node.clone())
     }
 
-    /// The called node logs why it has failed.
+    /// Returns the nodes that have just replied and may hold a copy of a disk for the subject, the most likely first.
+    fn holders(
+        &self,
+        sources: &[(NodeName, Source)],
+        subject: &Subject,
+        disk: DiskId,
+        departed: &DiskRecord,
+    ) -> Vec<NodeName> {
+        let view = Arc::clone(&self.peers.view.borrow());
+        let mut nodes: Vec<_> = view.live().filter(|live| live.keeps_copies).collect();
+        nodes.retain(|live| {
+            (live.region == departed.region || subject.regions.contains(&live.region))
+                && sources.iter().any(|(node, _)| *node == live.node)
+        });
+        nodes.sort_by_cached_key(|live| rank(disk, Some(&departed.region), &live.node, &live.region));
+        nodes.into_iter().take(HOLDERS_ASKED_MAX).map(|live| live.node.clone()).collect()
+    }
+
+    /// Returns the first reply. The called nodes log why they have failed.
     async fn read<T: DeserializeOwned + Send + 'static>(
         &self,
         disk: DiskId,
-        asking: Option<impl Future<Output = Result<LargeJson<Part<T>>, CallError>>>,
+        asking: Vec<impl Future<Output = Result<LargeJson<Part<T>>, CallError>>>,
         deadline: Instant,
     ) -> Option<Part<T>> {
-        let json = timeout_at(deadline, asking?).await.ok()?.ok()?;
-        let part = self.background.run(move || json.parse()).await.ok()?.ok()?;
-        (part.source.disk == disk).then_some(part)
+        for asking in asking {
+            if let Ok(json) = timeout_at(deadline, asking).await.ok()? {
+                let part = self.background.run(move || json.parse()).await.ok()?.ok()?;
+                return (part.source.disk == disk).then_some(part);
+            }
+        }
+        None
     }
 
     async fn gaps(
@@ -339,6 +366,7 @@ fn unread_cause(record: &DiskRecord) -> GapCause {
 const ARCHIVE_TIME_MAX: Duration = Duration::from_secs(4);
 const TEXTS_TIME_MAX: Duration = Duration::from_secs(1);
 const CONCURRENT_DISKS_MAX: usize = 16;
+const HOLDERS_ASKED_MAX: usize = 8;
 const PULLS_MAX: usize = 4;
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_config::config::AdminRole;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_policy::policy::{Life, TenantId};
@@ -60,6 +61,20 @@ macro_rules! one_argument {
     };
 }
 
+/// Implements [`PeerCall::encode`] and [`PeerCall::decode`] for a struct that is written as JSON.
+#[macro_export]
+macro_rules! json_arguments {
+    () => {
+        fn encode(&self) -> String {
+            serde_json::to_string(self).unwrap_or_default()
+        }
+
+        fn decode(arguments: &str) -> Option<Self> {
+            serde_json::from_str(arguments).ok()
+        }
+    };
+}
+
 /// Who may make a call. Membership in the mesh does not give a node the permissions of an operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
@@ -77,6 +92,8 @@ pub enum Access {
     /// A node whose certificate names a region that all rules of this tenant permit. Also a node of the called node's
     /// own region, which may be forwarding, and has then checked the caller.
     RegionsOf(TenantId),
+    /// A node whose certificate names this region. Also a node of the called node's own region, for the same reason.
+    Region(RegionName),
 }
 
 /// A kind of call without its type, so that all kinds can be compared with those of a release.

@@ -149,6 +149,10 @@ refusal.into_answer()
                 }
                 self.tokens.check_reader(token, id)
             }
+            Access::Region(named) if peer.region == *named || is_direct && peer.region == *region => Ok(()),
+            Access::Region(named) => {
+                Err(ProblemKind::OutsideRegions.with(format!("`{}` is not in {named}", peer.node)))
+            }
             Access::RegionsOf(id) => {
                 let is_permitted = find_tenant(shared, id)
                     .is_some_and(|(policy, tenant)| permits_all_data(&policy, &tenant, &peer.region));

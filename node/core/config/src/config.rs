@@ -184,6 +184,11 @@ pub enum LogFormat {
 }
 
 impl NodeConfig {
+    /// Returns whether the node records usage, calls or evidence.
+    pub fn has_records(&self) -> bool {
+        self.usage.is_some() || self.calls.is_some() || self.evidence.is_some()
+    }
+
     /// Maximum number of workers.
     pub const WORKERS_MAX: u16 = 64;
 

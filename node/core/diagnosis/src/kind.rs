@@ -110,6 +110,8 @@ kinds! {
         "Check the node's disk and make room on it; then move or delete what the node has put aside.";
     ArchiveFailing: "archive-failing", "archive-fails",
         "Repair the bucket or the access to it, and replace no machine until the nodes have caught up.";
+    CopyMissing: "copy-missing", "copy-missing",
+        "Add or repair a node that may hold the copy, or give the region an `[archive]`; keep this node's disk.";
     EvidenceFailing: "evidence-failing", "evidence-fails",
         "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",

@@ -2,6 +2,7 @@
 //! operator calls combines the reports of all with [`diagnose`].
 
 mod clocks;
+mod copies;
 mod departure;
 mod evidence;
 mod fleet;
@@ -20,6 +21,7 @@ pub mod traffic;
 mod words;
 
 pub use clocks::SkewedClock;
+pub use copies::Uncopied;
 pub use evidence::{Violation, shifted_chain, violated_residency};
 pub use fleet::diagnose;
 pub use moved_traffic::{SpilledTenant, degraded_region, dialled_region};

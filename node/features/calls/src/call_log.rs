@@ -115,7 +115,7 @@ impl CallLog {
     /// Gives the thread its periodic work, until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         self.until_documents_are_current().await;
-        if let Some(archive) = self.shared.archive() {
+        if let Some(archive) = self.shared.own_archive() {
             archive.wake(JOB);
         }
         loop {

@@ -1,7 +1,7 @@
 //! The handle of a node's evidence, for the control runtime. All work is done on background threads.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -71,6 +71,8 @@ pub struct Recorder {
     started_at: Moment,
     /// Set once the first record has been attempted.
     begun: OnceCell<()>,
+    /// Whether the last record is signed. Peers can still call while they copy it.
+    has_finished: AtomicBool,
 }
 
 impl Recorder {
@@ -136,6 +138,7 @@ impl Recorder {
             started_s: started_s.into(),
             started_at,
             begun: OnceCell::new(),
+            has_finished: AtomicBool::new(false),
         });
         if setup.expects_peers {
             // From now on, a chain that ends with a stop no longer proves that nothing was served since. The first record
@@ -231,7 +234,8 @@ impl Recorder {
         }
         let turn = self.turn.lock().await;
         let reached_s = to_s.min(self.now_s());
-        if is_signed() || !lock(&self.allowance).take(reached_s, self.clock.now()) {
+        let has_finished = self.has_finished.load(Ordering::Relaxed);
+        if has_finished || is_signed() || !lock(&self.allowance).take(reached_s, self.clock.now()) {
             return Ok(());
         }
         self.step_in_turn(Order::SignUntil(reached_s), turn).await
@@ -287,6 +291,10 @@ impl Recorder {
         order: Order,
         _turn: tokio::sync::MutexGuard<'_, ()>,
     ) -> Result<(), StoreError> {
+        if self.has_finished.fetch_or(order == Order::Finish, Ordering::Relaxed) {
+            // An erasure is repeated after the next start.
+            return std::future::pending().await;
+        }
         let awaits_peer = self.expects_peers && !self.shared.time.is_compared();
         let asked = self.read_time();
         let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();

@@ -77,7 +77,7 @@ impl UsageLog {
 
     /// Has acknowledged records removed from the archive at once, so that a lost disk does not bring them back.
     pub fn archive_soon(&self) {
-        if let Some(archive) = self.disks.get().and_then(|disks| disks.peers.shared.archive()) {
+        if let Some(archive) = self.disks.get().and_then(|disks| disks.peers.shared.own_archive()) {
             archive.wake(JOB);
         }
     }
@@ -89,7 +89,8 @@ impl Archiver {
         self.resume().await?;
         let is_review_due = !is_stopping && began_s.abs_diff(self.reviewed_s) >= DiskArchive::IDLE_INTERVAL_S;
         let mut exported = Vec::new();
-        if is_review_due {
+        // The marks reach a copy some time after the start, and listing it costs nothing.
+        if is_review_due || self.archive.inner().is_copy() {
             exported = self.archive.list(EXPORTED, &self.archive.disks.own.to_string()).await?;
         }
         if !exported.is_empty() {
@@ -106,8 +107,8 @@ impl Archiver {
             self.archive.save_checkpoint(TOTALS, began_s, is_stopping, self.next_sequence - 1).await?;
             self.checkpoint_s = began_s;
         }
+        self.archive.delete(&exported).await?;
         if is_review_due {
-            self.archive.delete(&exported).await?;
             if began_s / DAY_S != self.reviewed_s / DAY_S
                 && self.archive.disks.is_responsible_for(Figures::Usage)
             {
@@ -259,9 +260,12 @@ impl Archiver {
     async fn expire(&self) -> Result<(), ArchiveError> {
         let passed_s = self.archive.disks.peers.shared.time.passed_s();
         let oldest = month_of(passed_s.saturating_sub(TOTALS_RETENTION_S));
-        let mut totals = self.archive.list(TOTALS, "").await?;
-        totals.retain(|object| object.partition < oldest);
-        self.archive.delete(&totals).await?;
+        let copies = DiskArchive::departed_copies(&self.archive.disks).into_iter().map(|(copy, _)| copy);
+        for archive in copies.chain([self.archive.clone()]) {
+            let mut totals = archive.list(TOTALS, "").await?;
+            totals.retain(|object| object.partition < oldest);
+            archive.delete(&totals).await?;
+        }
         let mut exported = self.archive.list(EXPORTED, "").await?;
         exported.retain(|object| object.modified_s + DiskList::RETENTION_S < passed_s);
         self.archive.delete(&exported).await?;

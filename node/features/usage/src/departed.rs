@@ -43,10 +43,18 @@ pub(super) async fn totals(
     Ok((totals, checkpoint))
 }
 
-/// Returns the archive if this node exports for its region, and a disk may have left records there.
-pub(super) async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
-    let archive = DiskArchive::of(disks)?;
+/// Returns the bucket and the copies from which this node exports, as far as a disk may have left records there.
+pub(super) async fn exporters(disks: &Arc<Disks>) -> Vec<DiskArchive> {
     disks.refresh().await;
+    let list = disks.list();
+    let mut copied = disks.exported_copies();
+    copied.retain(|disk| list.disks.get(disk).is_some_and(|record| record.until_s.is_some()));
+    let copies = copied.into_iter().filter_map(|disk| DiskArchive::of_disk(disks, disk, None));
+    bucket(disks).into_iter().chain(copies.filter(|copy| copy.inner().is_copy())).collect()
+}
+
+fn bucket(disks: &Arc<Disks>) -> Option<DiskArchive> {
+    let archive = DiskArchive::of(disks).filter(|archive| !archive.inner().is_copy())?;
     let may_have_records = disks.list().disks.iter().any(|(disk, record)| {
         if *disk == disks.own {
             record.archive == ArchiveUse::Unread
@@ -61,9 +69,21 @@ pub(super) async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
 
 /// Returns records of the first partition that has any. The next one follows when these are acknowledged.
 pub(super) async fn page(
-    archive: &DiskArchive,
+    archives: &[DiskArchive],
     after: Option<&ArchiveCursor>,
 ) -> Result<UsagePage, ArchiveError> {
+    for archive in archives {
+        if let Some(page) = page_of(archive, after).await? {
+            return Ok(page);
+        }
+    }
+    Ok(UsagePage::default())
+}
+
+async fn page_of(
+    archive: &DiskArchive,
+    after: Option<&ArchiveCursor>,
+) -> Result<Option<UsagePage>, ArchiveError> {
     for objects in partitions(archive).await? {
         let bundles = identify(&objects);
         let after = after.filter(|after| after.bundles == bundles).map(|after| after.key.clone());
@@ -81,19 +101,31 @@ pub(super) async fn page(
             Ok(Some(page))
         });
         match reading.await? {
-            Some(page) => return Ok(page),
+            Some(page) => return Ok(Some(page)),
             None => archive.delete(&objects).await?,
         }
     }
-    Ok(UsagePage::default())
+    Ok(None)
 }
 
 /// Marks the records of a partition up to a cursor as exported. Returns their number.
-pub(super) async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
-    let partitions = partitions(archive).await?;
-    let Some(objects) = partitions.iter().find(|objects| identify(objects) == cursor.bundles) else {
-        return Ok(0);
-    };
+pub(super) async fn acknowledge(disks: &Arc<Disks>, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
+    let mut archives = Vec::from_iter(DiskArchive::of(disks));
+    archives.extend(DiskArchive::departed_copies(disks).into_iter().map(|(copy, _)| copy));
+    for archive in &archives {
+        let partitions = partitions(archive).await?;
+        if let Some(objects) = partitions.iter().find(|objects| identify(objects) == cursor.bundles) {
+            return mark_exported(archive, objects, cursor).await;
+        }
+    }
+    Ok(0)
+}
+
+async fn mark_exported(
+    archive: &DiskArchive,
+    objects: &[Object],
+    cursor: ArchiveCursor,
+) -> Result<u64, ArchiveError> {
     let reading = read_unexported(archive, objects, move |table| {
         let rows = table.common.range(..=cursor.key);
         Ok(rows.map(|(_, value)| (fingerprint(value).to_string(), vec![1])).collect())
@@ -104,19 +136,23 @@ pub(super) async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) ->
     Ok(count)
 }
 
-/// Returns the recent periods of which this region's departed disks may have taken records with them.
-pub(super) async fn gaps(disks: &Disks, exporter: Option<&DiskArchive>) -> Result<Vec<Gap>, ArchiveError> {
+/// Returns the recent periods of which departed disks may have taken records with them: those of this region, and those of
+/// which this node has a copy.
+pub(super) async fn gaps(disks: &Arc<Disks>, exporters: &[DiskArchive]) -> Result<Vec<Gap>, ArchiveError> {
     let span = Span::since(disks.now_s().saturating_sub(RECENT_S));
+    let bucket = exporters.iter().find(|archive| !archive.inner().is_copy());
     let mut gaps = Vec::new();
     for (disk, record) in &disks.list().disks {
-        if record.region == disks.peers.region
-            && record.figures.contains(&Figures::Usage)
-            && record.until_s >= Some(span.from_s)
-        {
-            let checkpoint = match (record.archive, exporter) {
-                (ArchiveUse::None, _) => None,
-                (_, Some(archive)) => archive.checkpoint(TOTALS, *disk).await?,
-                (_, None) => continue,
+        if record.figures.contains(&Figures::Usage) && record.until_s >= Some(span.from_s) {
+            let is_local = record.region == disks.peers.region;
+            let copy = DiskArchive::of_disk(disks, *disk, None);
+            let checkpoint = match (record.archive, copy.as_ref(), bucket) {
+                (ArchiveUse::None, Some(archive), _) => archive.checkpoint(TOTALS, *disk).await?,
+                (ArchiveUse::None, None, _) if is_local && !disks.has_other_holder(*disk).await => None,
+                (ArchiveUse::Unread | ArchiveUse::Read, _, Some(archive)) if is_local => {
+                    archive.checkpoint(TOTALS, *disk).await?
+                }
+                _ => continue,
             };
             gaps.extend(disks.gap_of_archived(*disk, checkpoint, span));
         }

@@ -41,16 +41,17 @@ pub async fn archived_totals(
     span: Span,
     selection: Selection,
 ) -> Result<UsageTotals, Problem> {
-    let is_of_region =
-        |disk: &DiskId| disks.list().disks.get(disk).is_some_and(|record| record.region == *disks.region());
-    let Some((disk, archive)) = disk.parse::<DiskId>().ok().filter(is_of_region).zip(DiskArchive::of(disks))
-    else {
+    let known = disk.parse::<DiskId>().ok().filter(|disk| disks.list().disks.contains_key(disk));
+    let archive = known.and_then(|disk| DiskArchive::of_disk(disks, disk, selection.tenant.as_ref()));
+    let Some((disk, archive)) = known.zip(archive) else {
         return Err(bad_query(
-            "unknown disk; expected the `disk` of a gap, at a node of its region with `[archive]`",
+            "unknown disk; expected the `disk` of a gap, at a node of its region with `[archive]`, or at one with its copy",
         ));
     };
+    let is_partial =
+        disks.peers.shared.copies().is_some_and(|copies| copies.withholds(disk, selection.tenant.as_ref()));
     let (totals, checkpoint) = from_archive(departed::totals(&archive, disk, month, selection)).await?;
-    let gaps = Vec::from_iter(disks.gap_of_archived(disk, checkpoint, span));
+    let gaps = Vec::from_iter(disks.gap_of_archived(disk, if is_partial { None } else { checkpoint }, span));
     Ok(UsageTotals { disk: Some(disk.to_string()), gaps, ..totals })
 }
 
@@ -64,24 +65,24 @@ pub async fn page(log: &UsageLog, disks: &Arc<Disks>, after: Option<String>) -> 
         let after = after.map(|cursor| cursor.parse::<Cursor>()).transpose().map_err(bad_query)?;
         from_store(log, move |store| Ok((store.page(after.as_ref())?, store.unexported()))).await?
     };
-    let exporter = departed::exporter(disks).await;
-    match &exporter {
-        Some(archive) if unexported == 0 => {
-            page = from_archive(departed::page(archive, in_archive.as_ref())).await?;
+    let exporters = departed::exporters(disks).await;
+    match exporters.as_slice() {
+        [] => {}
+        archives if unexported == 0 => {
+            page = from_archive(departed::page(archives, in_archive.as_ref())).await?;
         }
-        Some(_) => page.more = page.cursor.is_some(),
-        None => {}
+        _ => page.more = page.cursor.is_some(),
     }
     if !page.more {
-        page.gaps = from_archive(departed::gaps(disks, exporter.as_ref())).await?;
+        page.gaps = from_archive(departed::gaps(disks, &exporters)).await?;
     }
     Ok(page)
 }
 
 /// Removes the records up to the cursor of a page, and returns their number.
 pub async fn acknowledge(log: &UsageLog, disks: &Arc<Disks>, cursor: &str) -> Result<u64, Problem> {
-    if let Some((cursor, archive)) = ArchiveCursor::parse(cursor).zip(DiskArchive::of(disks)) {
-        return from_archive(departed::acknowledge(&archive, cursor)).await;
+    if let Some(cursor) = ArchiveCursor::parse(cursor) {
+        return from_archive(departed::acknowledge(disks, cursor)).await;
     }
     let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
     let removed = from_store(log, move |store| store.acknowledge(&cursor)).await?;

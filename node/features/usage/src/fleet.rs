@@ -122,8 +122,8 @@ async fn here(usage: &FleetUsage, inquiry: &Inquiry) -> Result<Totals, Problem> 
         unavailable("it cannot read its usage".to_owned())
     };
     let part = if let Some(disk) = inquiry.disk {
-        let archive =
-            DiskArchive::of(&usage.disks).ok_or_else(|| unavailable("it has no archive".to_owned()))?;
+        let archive = DiskArchive::of_disk(&usage.disks, disk, Some(&tenant.id))
+            .ok_or_else(|| unavailable("it has no archive".to_owned()))?;
         let reading = Box::pin(departed::totals(&archive, disk, month, selection));
         let (totals, checkpoint) = reading.await.map_err(|error| failed(error.detail()))?;
         usage.disks.archived_part(totals, disk, checkpoint).await

@@ -61,6 +61,7 @@ pub(super) async fn start_gossip(
     let config = &resources.config;
     let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
     let announcement = Announcement {
+        keeps_copies: config.has_records() && resources.shared.copies().is_some(),
         has_tokens: !config.admin.tokens.is_empty(),
         ..announcement(&resources.shared.snapshot(), &own, resources.generations.current, advertised)
     };

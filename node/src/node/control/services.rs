@@ -83,6 +83,7 @@ impl Services {
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
         tasks.extend(self.tenants.disks.start());
+        tasks.extend(self.tenants.disks.start_copies());
         tasks.extend(self.tenants.placements.start(world.clone()));
         if let Some(usage) = &setup.usage {
             usage.attach(&self.tenants.disks);

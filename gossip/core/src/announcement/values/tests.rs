@@ -33,6 +33,7 @@ fn announcement() -> impl Strategy<Value = Announcement> {
                 orders_certificates: fleet_version % 2 == 1,
                 has_tokens: fleet_version % 3 == 1,
                 shares_buckets: fleet_version % 5 == 1,
+                keeps_copies: fleet_version % 7 == 1,
             }
         },
     )

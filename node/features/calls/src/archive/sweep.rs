@@ -1,6 +1,7 @@
 //! Deletes archived calls and daily totals that have expired, were evicted, or are forbidden by rules for paths or clients.
 //!
-//! One node does this for all disks of its region: daily, and after such rules have changed.
+//! One node does this for all disks of its region: daily, and after such rules have changed. Without a bucket, each
+//! node does it for its own disk, and for its copies of departed ones.
 
 use std::sync::Arc;
 
@@ -30,17 +31,27 @@ pub(super) fn start(log: &Arc<CallLog>, archive: &DiskArchive) {
     let mut swept_s = 0;
     archive.inner().keep_saved("expiry of calls", async move |_: &Archive, reason| {
         let is_current = !*log.shared.readiness.joining.borrow();
-        if reason == SaveReason::Routine && is_current && own.disks.is_responsible_for(Figures::Calls) {
-            swept_s = Box::pin(sweep_if_due(&log, &own, swept_s)).await?;
+        if reason != SaveReason::Routine || !is_current {
+            return Ok(());
+        }
+        if own.disks.is_responsible_for(Figures::Calls) {
+            swept_s = Box::pin(sweep_if_due(&log, &own, own.disks.region(), swept_s)).await?;
+        }
+        for (copy, region) in DiskArchive::departed_copies(&own.disks) {
+            Box::pin(sweep_if_due(&log, &copy, &region, 0)).await?;
         }
         Ok(())
     });
 }
 
-/// Returns when the last sweep has begun.
-async fn sweep_if_due(log: &CallLog, archive: &DiskArchive, swept_s: u64) -> Result<u64, ArchiveError> {
+/// Returns when the last sweep has begun. `region` is where the calls were recorded.
+async fn sweep_if_due(
+    log: &CallLog,
+    archive: &DiskArchive,
+    region: &RegionName,
+    swept_s: u64,
+) -> Result<u64, ArchiveError> {
     let now_s = archive.disks.now_s();
-    let region = archive.disks.region();
     // A merge that has begun under the old rules can write forbidden rows once more.
     let settled_s = archive.disks.list().narrowed_s(region).saturating_add(SETTLING_S);
     let is_due = |swept_s: u64| swept_s < settled_s || now_s.abs_diff(swept_s) >= INTERVAL_S;

@@ -197,8 +197,8 @@ impl<Q> Inquiry<Q> {
             let answer = self.question.put(log, owner).await.map_err(|error| failed(error.to_string()))?;
             return Ok(disks.own_part(answer).await);
         };
-        let departed =
-            DiskArchive::of(disks).and_then(|archive| Departed::new(archive, disk, &owner, &log.context()));
+        let departed = DiskArchive::of_disk(disks, disk, Some(&owner.id))
+            .and_then(|archive| Departed::new(archive, disk, &owner, &log.context()));
         let departed = departed.ok_or_else(|| unavailable("it has no archive for this tenant"))?;
         let checkpoint = departed.checkpoint().await.map_err(|error| failed(error.detail()))?;
         let answer = self.question.put_to_archive(&departed).await.map_err(|error| failed(error.detail()))?;

@@ -12,10 +12,12 @@ use crate::store::RecordFile;
 /// Sweeps the archive once a day. This is a job of its own, so that its failures do not delay the saving.
 pub(super) fn start(archive: &Archive, shared: Arc<NodeState>) {
     let mut swept_s = 0;
-    archive.keep_saved("expiry of evidence", async move |archive: &Archive, reason: SaveReason| {
+    archive.keep_saved("expiry of evidence", async move |_: &Archive, reason: SaveReason| {
         let now_s = shared.time.passed_s();
         if reason == SaveReason::Routine && now_s.saturating_sub(swept_s) >= DAY_S {
-            Box::pin(sweep(archive, now_s)).await?;
+            for archive in shared.archives() {
+                Box::pin(sweep(&archive, now_s)).await?;
+            }
             swept_s = now_s;
         }
         Ok(())

@@ -19,6 +19,9 @@ pub(crate) struct ArchivedChain {
     pub(crate) node: String,
     /// Whether a disk from a snapshot has dropped records of the period.
     pub(crate) is_forked: bool,
+    /// That of its newest record, which tells the longest of several copies.
+    #[serde(default)]
+    pub(crate) sequence: u64,
 }
 
 /// Tenants read these messages, so they do not repeat their causes.
@@ -35,11 +38,17 @@ pub(crate) enum ReadError {
 }
 
 /// Returns the chains that a report of the period needs, including those of running nodes.
-pub(crate) async fn chains_in(archive: &Archive, period: Period) -> Result<Vec<ArchivedChain>, ReadError> {
-    let summaries = Summary::read_all(archive).await?.into_iter().filter(|summary| summary.concerns(period));
+pub(crate) async fn chains_in(archives: &[Archive], period: Period) -> Result<Vec<ArchivedChain>, ReadError> {
+    let mut summaries = Vec::new();
+    for archive in archives {
+        summaries.extend(Summary::read_all(archive).await?);
+    }
     Ok(summaries
+        .into_iter()
+        .filter(|summary| summary.concerns(period))
         .map(|Summary { last, forks, .. }| ArchivedChain {
             chain: last.chain_id(),
+            sequence: last.sequence,
             node: last.node,
             is_forked: forks.iter().any(|fork| fork.from < period.to && period.from < fork.to),
         })
@@ -48,15 +57,15 @@ pub(crate) async fn chains_in(archive: &Archive, period: Period) -> Result<Vec<A
 
 /// Returns what a chain says about a tenant. It computes on the recorder's thread for reports.
 pub(crate) async fn read_part(
-    archive: &Archive,
+    archives: &[Archive],
     recorder: &Recorder,
     policy: &Policy,
     chain: ChainId,
     tenant: &TenantLife,
     period: Period,
 ) -> Result<Part, ReadError> {
+    let (archive, summary) = longest_copy(archives, chain).await?.ok_or(ReadError::Incomplete)?;
     let objects = ChainObjects { archive, chain };
-    let summary = Summary::read(archive, objects.summary()).await?.ok_or(ReadError::Incomplete)?;
     if has_other_life(&summary, policy, tenant) {
         return Err(ReadError::OtherLife);
     }
@@ -85,6 +94,18 @@ pub(crate) async fn read_part(
         record.ending == Ending::Stop && record.end < period.to && record.sequence < summary.last.sequence
     };
     part.filter(|part| !part.last().is_some_and(is_outdated_stop)).ok_or(ReadError::Incomplete)
+}
+
+async fn longest_copy(
+    archives: &[Archive],
+    chain: ChainId,
+) -> Result<Option<(&Archive, Summary)>, ArchiveError> {
+    let mut found = Vec::new();
+    for archive in archives {
+        let summary = Summary::read(archive, ChainObjects { archive, chain }.summary()).await?;
+        found.extend(summary.map(|summary| (archive, summary)));
+    }
+    Ok(found.into_iter().max_by_key(|(_, summary)| summary.last.sequence))
 }
 
 /// Under a name that its node has not used for the tenant, a chain would prove that the node has seen nothing.

@@ -45,7 +45,7 @@ impl SaveTrigger {
         data: &DataDirectory,
         retention_s: u64,
     ) -> io::Result<Option<Self>> {
-        let Some(archive) = shared.archive() else { return Ok(None) };
+        let Some(archive) = shared.own_archive() else { return Ok(None) };
         let mut saver = Saver {
             shared: Arc::clone(shared),
             directory: Directory(data.store(StoreKind::Evidence)),

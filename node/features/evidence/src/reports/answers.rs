@@ -47,18 +47,19 @@ pub(super) async fn here(evidence: &Evidence, inquiry: &Inquiry) -> Result<Bytes
     let period = topic.period();
     refuse_erased(evidence, tenant, life)?;
     refuse_other_name(evidence, tenant, life)?;
-    let encoded = match (question, evidence.shared.archive()) {
-        (Question::OwnPart, _) => {
+    let archives = evidence.shared.archives();
+    let encoded = match question {
+        Question::OwnPart => {
             let reading = recorder.read_part(Subject::new(tenant, life), period, encode);
             return read_own(recorder, *to_s, reading).await;
         }
-        (_, None) => None,
-        (Question::ArchiveRegion, Some(_)) => encode(Some(&evidence.peers.region)),
-        (Question::ArchivedChains, Some(archive)) => encode(Some(chains_in(archive, period).await?)),
-        (Question::ArchivedPart(chain), Some(archive)) => {
+        Question::ArchiveRegion => encode(evidence.shared.archive().map(|_| &evidence.peers.region)),
+        _ if archives.is_empty() && evidence.shared.copies().is_none() => None,
+        Question::ArchivedChains => encode(Some(chains_in(&archives, period).await?)),
+        Question::ArchivedPart(chain) => {
             let tenant = TenantLife { id: tenant.clone(), life: life.clone() };
             let policy = Arc::clone(&evidence.shared.snapshot().policy);
-            let part = Box::pin(read_part(archive, recorder, &policy, chain, &tenant, period)).await?;
+            let part = Box::pin(read_part(&archives, recorder, &policy, chain, &tenant, period)).await?;
             recorder.in_background(move || encode(Some(part))).await.map_err(|error| unavailable(&error))?
         }
     };

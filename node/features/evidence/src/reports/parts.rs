@@ -1,7 +1,8 @@
-//! Gathers the parts of a report: from the nodes that run, and then all other chains from the archives.
+//! Gathers the parts of a report: from the nodes that run, and then all other chains from the archives and the copies.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -30,8 +31,13 @@ pub(super) async fn gather(collection: &Collection<'_>, topic: &Topic) -> (Vec<P
     let Answers { replies, mut missing } = collection.ask_fleet(|node| gathering.ask_node(node)).await;
     let mut parts = Vec::new();
     let mut readers = BTreeMap::<RegionName, Vec<NodeName>>::new();
+    let view = Arc::clone(&collection.evidence.peers.view.borrow());
+    let mut holders = Vec::new();
     for (node, (part, region)) in replies {
         parts.extend(part);
+        if view.member(&node).is_some_and(|member| member.announcement.keeps_copies) {
+            holders.push(node.clone());
+        }
         if let Some(region) = region {
             readers.entry(region).or_default().push(node);
         }
@@ -47,7 +53,8 @@ pub(super) async fn gather(collection: &Collection<'_>, topic: &Topic) -> (Vec<P
     let reads: Vec<_> =
         readers.iter().map(|(region, nodes)| gathering.ask_archive(region, nodes, &answered)).collect();
     let mut gaps = Vec::new();
-    for result in join_all(reads).await.into_iter().flatten() {
+    let (archived, copied) = tokio::join!(join_all(reads), gathering.ask_holders(&holders, &answered));
+    for result in archived.into_iter().flatten().chain(copied) {
         match result {
             Ok(part) => parts.push(part),
             Err(gap) => gaps.push(gap),
@@ -100,6 +107,25 @@ impl Gathering<'_> {
             }
         }
         failure.into_iter().map(Err).collect()
+    }
+
+    /// Reads each chain from the holder that has the longest copy of it.
+    async fn ask_holders(&self, holders: &[NodeName], answered: &Answered) -> Vec<Result<Part, Missing>> {
+        let listings: Vec<_> = holders.iter().map(|holder| self.list_chains(holder, answered)).collect();
+        let listings: Vec<_> = stream::iter(listings).buffered(CONCURRENT_HOLDERS_MAX).collect().await;
+        let mut copies = Vec::new();
+        let mut gaps = BTreeMap::new();
+        for (holder, listing) in holders.iter().zip(listings) {
+            let (chains, missing) = listing
+                .unwrap_or_else(|error| (Vec::new(), vec![gap(format!("copies on {holder}"), &error)]));
+            copies.extend(chains.into_iter().map(|chain| (holder, chain)));
+            gaps.extend(missing.into_iter().map(|missing| (missing.node.clone(), missing)));
+        }
+        copies.sort_by_key(|(_, copy)| (copy.chain, Reverse(copy.sequence)));
+        copies.dedup_by_key(|(_, copy)| copy.chain);
+        let reads: Vec<_> = copies.into_iter().map(|(holder, copy)| self.ask_chain(holder, copy)).collect();
+        let parts: Vec<_> = stream::iter(reads).buffered(CONCURRENT_CHAINS_MAX).collect().await;
+        parts.into_iter().chain(gaps.into_values().map(Err)).collect()
     }
 
     /// Returns the chains that have to be read, and a gap for each chain that has forked in the period.
@@ -167,6 +193,7 @@ const FORKED: &str =
     "its disk was restored from a snapshot, and lacks records that it had signed for this period";
 /// An archive that hangs takes 15 s to fail at each node that is tried.
 const READERS_MAX: usize = 2;
+const CONCURRENT_HOLDERS_MAX: usize = 32;
 const CONCURRENT_CHAINS_MAX: usize = 4;
 /// The most chains that a report takes from one archive.
 const CHAINS_MAX: usize = 2_000;
