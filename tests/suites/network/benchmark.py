@@ -1,4 +1,4 @@
-"""Measures the goals of detours and jumbo frames, and prints them. `tests/suites/network/run --benchmark` provides the network."""
+"""Measures the goals of detours, jumbo frames and NAT. `tests/suites/network/run --benchmark` provides the network."""
 
 import argparse
 import contextlib
@@ -7,6 +7,7 @@ import socket
 import statistics
 import tempfile
 import time
+import timeit
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,22 +15,25 @@ from typing import Any
 
 from harness import TIMEOUT_S
 from hosts import Network, Shape
-from nodes import THREE_REGIONS, Fleet, Node, shape_between
+from nodes import THREE_REGIONS, Fleet, Node, router_of, shape_between
+from sites import Nat
 from streams import Download
 
 REQUEST_INTERVAL_S = 0.05
 OBSERVED_S = 6
 WARM_UP_S = 8
+SITE_ROUND_TRIP_MS = 20
+TIMED_REQUESTS = 200
 
 
 def main() -> None:
-    measures = {"resume": resume, "shrink": shrink, "throughput": throughput, "idle": idle}
+    measures = {"resume": resume, "shrink": shrink, "throughput": throughput, "idle": idle, "nat": nat}
     parser = argparse.ArgumentParser(prog="tests/suites/network/run --benchmark", description=__doc__)
     parser.add_argument("--only", choices=measures)
     parser.add_argument("--baseline", metavar="PROGRAM", help="another build of graticule, to compare the idle fleet with")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=15, help="of each download and each idle period")
-    parser.add_argument("--mbit", type=float, default=200, help="the rate of the links in `shrink` and `throughput`")
+    parser.add_argument("--mbit", type=float, default=200, help="the rate of the links in `shrink`, `throughput` and `nat`")
     options = parser.parse_args()
     for name, measure in measures.items():
         if options.only in (None, name):
@@ -39,35 +43,46 @@ def main() -> None:
 def resume(options: argparse.Namespace) -> None:
     print("seconds from a cut until service resumes (goal: 1.5)")
     for label, directions in ("both directions", [("us-1", "eu-1"), ("eu-1", "us-1")]), ("responses only", [("eu-1", "us-1")]):
-        sent, answered, pauses = zip(*(time_cut(directions) for _ in range(options.rounds)), strict=True)
-        print(f"  {label}: first response {spread(answered)}; last failure {spread(sent)}; pause of a download {spread(pauses)}")
+        print_recoveries(label, [time_cut(directions) for _ in range(options.rounds)])
+
+
+def print_recoveries(label: str, rounds: Iterable[tuple[float, float, float]]) -> None:
+    sent, answered, pauses = zip(*rounds, strict=True)
+    print(f"  {label}: first response {spread(answered)}; last failure {spread(sent)}; pause of a download {spread(pauses)}")
 
 
 def time_cut(directions: Iterable[tuple[str, str]]) -> tuple[float, float, float]:
-    """Returns when the last failed request was sent, when the first later one was served, and a download's longest pause."""
-    with new_fleet() as fleet, ThreadPoolExecutor(200) as pool:
-        edge = fleet.start()["us-1"]
+    with new_fleet() as fleet:
 
-        def ask() -> tuple[float, bool, float]:
-            sent = time.monotonic()
-            return sent, edge.request("only-eu").status == 200, time.monotonic()
-
-        with Download.open(edge, "only-eu") as download:
-            time.sleep(WARM_UP_S)
+        def cut() -> None:
             for source, target in directions:
                 fleet.network.drop(source, target)
-            began = progressed = time.monotonic()
-            requests, written, pause = [], download.written, 0.0
-            while (now := time.monotonic()) < began + OBSERVED_S:
-                requests.append(pool.submit(ask))
-                pause = max(pause, now - progressed)
-                if download.written != written:
-                    written, progressed = download.written, now
-                time.sleep(REQUEST_INTERVAL_S)
-        results = [request.result() for request in requests]
-        failed = max((sent for sent, is_served, _ in results if not is_served), default=began)
-        served = min((ended for sent, is_served, ended in results if is_served and sent > failed), default=float("inf"))
-        return failed - began, served - began, pause
+
+        return time_fault(fleet.start()["us-1"], cut)
+
+
+def time_fault(edge: Node, fault: Callable[[], None]) -> tuple[float, float, float]:
+    """Returns when the last failed request was sent, when the first later one was served, and a download's longest pause."""
+
+    def ask() -> tuple[float, bool, float]:
+        sent = time.monotonic()
+        return sent, edge.request("only-eu").status == 200, time.monotonic()
+
+    with ThreadPoolExecutor(200) as pool, Download.open(edge, "only-eu") as download:
+        time.sleep(WARM_UP_S)
+        fault()
+        began = progressed = time.monotonic()
+        requests, written, pause = [], download.written, 0.0
+        while (now := time.monotonic()) < began + OBSERVED_S:
+            requests.append(pool.submit(ask))
+            pause = max(pause, now - progressed)
+            if download.written != written:
+                written, progressed = download.written, now
+            time.sleep(REQUEST_INTERVAL_S)
+    results = [request.result() for request in requests]
+    failed = max((sent for sent, is_served, _ in results if not is_served), default=began)
+    served = min((ended for sent, is_served, ended in results if is_served and sent > failed), default=float("inf"))
+    return failed - began, served - began, pause
 
 
 def shrink(options: argparse.Namespace) -> None:
@@ -119,11 +134,15 @@ def download_rate(is_detour: bool, options: argparse.Namespace) -> float:
         if is_detour:
             fleet.network.cut("us-1", "eu-1")
             edge.until_path("eu-1", via="ap-1")
-        edge.until_outcome("only-eu", "eu")
-        with socket.create_connection((edge.address, 80), TIMEOUT_S) as connection:
-            connection.sendall(b"GET /bulk HTTP/1.1\r\nhost: only-eu.test\r\n\r\n")
-            receive_for(connection, WARM_UP_S)
-            return receive_for(connection, options.seconds) / options.seconds / 1e6
+        return bulk_rate(edge, options.seconds)
+
+
+def bulk_rate(edge: Node, seconds: float) -> float:
+    edge.until_outcome("only-eu", "eu")
+    with socket.create_connection((edge.address, 80), TIMEOUT_S) as connection:
+        connection.sendall(b"GET /bulk HTTP/1.1\r\nhost: only-eu.test\r\n\r\n")
+        receive_for(connection, WARM_UP_S)
+        return receive_for(connection, seconds) / seconds / 1e6
 
 
 def receive_for(connection: socket.socket, seconds: float) -> int:
@@ -133,6 +152,31 @@ def receive_for(connection: socket.socket, seconds: float) -> int:
         assert length, "the download has ended"
         total += length
     return total
+
+
+def nat(options: argparse.Namespace) -> None:
+    print("seconds from a new public address of a site until service resumes (goal: 2)")
+    print_recoveries("random ports", [time_new_address() for _ in range(options.rounds)])
+    print(f"a site and a public node, at {SITE_ROUND_TRIP_MS} ms and {options.mbit:g} Mbit/s (goal: ratios within 0.05 of 1)")
+    rounds = [(*measure_serving(True, options), *measure_serving(False, options)) for _ in range(options.rounds)]
+    site_ms, site_rate, public_ms, public_rate = zip(*rounds, strict=True)
+    for unit, site, public in ("ms of a request", site_ms, public_ms), ("MB/s of one download", site_rate, public_rate):
+        print(f"  {unit}: site {spread(site)}; public {spread(public)}; ratio {ratio(site, public)}")
+
+
+def time_new_address() -> tuple[float, float, float]:
+    with new_fleet(names=["us-1", "eu-1"], nats={"eu": Nat(has_random_ports=True)}) as fleet:
+        return time_fault(fleet.start()["us-1"], fleet.sites["eu"].change_address)
+
+
+def measure_serving(is_site: bool, options: argparse.Namespace) -> tuple[float, float]:
+    """Returns the median duration of a request in milliseconds, and the rate of a download."""
+    with new_fleet(names=["us-1", "eu-1"], nats={"eu": Nat(has_random_ports=True)} if is_site else {}) as fleet:
+        fleet.network.connect("us-1", router_of("eu") if is_site else "eu-1", Shape(SITE_ROUND_TRIP_MS, mbit_per_s=options.mbit))
+        edge = fleet.start()["us-1"]
+        edge.until_outcome("only-eu", "eu")
+        durations = timeit.repeat(lambda: edge.request("only-eu"), number=1, repeat=TIMED_REQUESTS)
+        return statistics.median(durations) * 1000, bulk_rate(edge, options.seconds)
 
 
 def idle(options: argparse.Namespace) -> None:

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple, Self
 import harness
 from backends import PORT, Backends
 from harness import MESH_PORT, TIMEOUT_S, BaseFleet, clients, region_line
-from hosts import Network, Shape
+from hosts import Host, Network, Shape
+from sites import Nat, Site
 
 
 class Region(NamedTuple):
@@ -34,7 +35,7 @@ class Fleet(BaseFleet["Node"]):
 
     Each region has a tenant that may be served only there: `only-eu` has the host only-eu.test. `settings` are lines of
     fleet.toml, and `programs` names the program of each node that does not run the `graticule` in PATH. With `has_ipv6`,
-    the mesh uses IPv6.
+    the mesh uses IPv6. The nodes of a region in `nats` share a router, which has the links and is named like eu-100.
     """
 
     def __init__(
@@ -44,6 +45,7 @@ class Fleet(BaseFleet["Node"]):
         settings: str = "",
         programs: dict[str, str] | None = None,
         has_ipv6: bool = False,
+        nats: dict[str, Nat] | None = None,
     ) -> None:
         super().__init__(directory, "network")
         self.regions = list(dict.fromkeys(map(region_of, names)))
@@ -51,7 +53,15 @@ class Fleet(BaseFleet["Node"]):
         self.configure(settings)
         for region in self.regions:
             self.add_tenant(f"only-{region}", [region])
-        self.network = self.enter_context(Network(directory, {name: address_of(name) for name in names}, shape_between, has_ipv6))
+        nats = nats or {}
+        public = [name for name in names if region_of(name) not in nats] + [router_of(region) for region in nats]
+        self.network = self.enter_context(
+            Network(directory, {name: address_of(name) for name in public}, shape_between, has_ipv6)
+        )
+        self.sites = {
+            region: self.enter_context(Site(self.network, self.network.hosts[router_of(region)], nat))
+            for region, nat in nats.items()
+        }
         self.backends = self.enter_context(Backends({region: BACKENDS[region] for region in self.regions}))
         for name in names:
             self.add(Node(self, name, (programs or {}).get(name, "graticule")))
@@ -75,11 +85,17 @@ class Fleet(BaseFleet["Node"]):
         self.write(f"tenants/{tenant}.toml", text)
 
     def start(self, has_history: bool = False) -> Self:
-        """Returns when each node has a direct tunnel to every other. With a history, the first node leads and all vote."""
+        """Returns when each node has a direct tunnel to every other.
+
+        With a history, the first node leads and all vote. In a fleet with sites, the leader selects the voters.
+        """
         settings = SETTINGS + (self.create_root_key(signing_key=self.root_key.name) if has_history else "") + self.create_tokens()
         for node in self:
-            node.configure(self, settings)
-        if has_history:
+            node.configure([peer for peer in self if not peer.site], settings)
+        if has_history and self.sites:
+            self.launch()
+            self.nodes[0].admin("history", "init", self.documents, "--key", self.root_key)
+        elif has_history:
             self.start_history()
         else:
             self.launch()
@@ -93,7 +109,7 @@ class Fleet(BaseFleet["Node"]):
     def until_direct(self) -> None:
         for node in self:
             for peer in self:
-                if peer is not node:
+                if peer is not node and not (node.site and peer.site):
                     node.until_path(peer.name, via=None)
 
     def until_all_served(self) -> None:
@@ -112,11 +128,14 @@ class Response(clients.Response):
 
 class Node(harness.Node):
     def __init__(self, fleet: Fleet, name: str, program: str) -> None:
-        self.host = fleet.network.hosts[name]
+        self.site = fleet.sites.get(region_of(name))
+        self.host: Host = self.site.add_host(name, address_of(name)) if self.site else fleet.network.hosts[name]
         super().__init__(fleet.mesh, region_of(name), self.host.address, name, program=program)
         self.command = *self.host.prefix, *self.command
         if fleet.network.has_ipv6:
             self.mesh_address = f"[{self.host.ipv6_address}]:{MESH_PORT}"
+        if self.site:
+            self.mesh_address = f"{self.site.private_addresses[name]}:{MESH_PORT}"
 
     def request(self, tenant: str, path: str = "/", body: bytes | None = None, timeout_s: float = TIMEOUT_S) -> Response:
         """Sends a GET, or with a body a POST, on a new connection."""
@@ -162,6 +181,10 @@ def read_response(connection: http.client.HTTPConnection) -> Response:
 
 def region_of(name: str) -> str:
     return name.partition("-")[0]
+
+
+def router_of(region: str) -> str:
+    return f"{region}-100"
 
 
 def address_of(name: str) -> str:
