@@ -25,7 +25,12 @@ fn first_node_begins_the_history_and_the_next_one_brings_its_region() {
         expect(site.invite(1, &FIRST.replace("app.example", "other.example")).await, "another --domain");
 
         expect(site.invite(2, "--region cellar").await, "--country");
-        let second = site.invite(2, "--region ash").await.succeeded().stdout;
+        // The first node has no backends, so the plan gets its pools only now.
+        let second = site
+            .invite(2, &format!("--region fsn2 --country DE --backend {}", site.address(2, 5)))
+            .await
+            .succeeded()
+            .stdout;
         assert!(!second.contains(&site.read("fleet/operator.token")));
         assert!(site.join(2, &second).await.succeeded().stdout.contains("open in both directions"));
         let _second = site.start(2).await;
@@ -38,7 +43,7 @@ fn first_node_begins_the_history_and_the_next_one_brings_its_region() {
         // The context has all that commands need, including the key.
         site.run("tenant add acme --plan standard --allow set:EU", "").await.succeeded();
         site.run("history export documents", "").await.succeeded();
-        assert!(site.read("documents/fleet.toml").contains("[regions.ash]\ncountry = \"US\""));
+        assert!(site.read("documents/fleet.toml").contains("[regions.fsn2]\ncountry = \"DE\""));
         site.run("apply documents/fleet.toml", "").await.succeeded();
     });
 }
@@ -83,8 +88,7 @@ impl Site {
     }
 
     async fn invite(&self, machine: u8, flags: &str) -> CommandOutput {
-        let [address, closed] = [0, 5].map(|port| self.address(machine, port));
-        self.run(&format!("invite --node node-{machine} --address {address} --backend {closed} {flags}"), "")
+        self.run(&format!("invite --node node-{machine} --address {} {flags}", self.address(machine, 0)), "")
             .await
     }
 

@@ -1,10 +1,11 @@
-//! The documents with which a fleet begins, and what an invitation adds to fleet.toml.
+//! The documents with which a fleet begins, and what an invitation adds to them.
 
 use std::collections::BTreeMap;
 
 use graticule_geo::{Country, KnownPlace, STARTER_SETS};
 use graticule_gossip_core::{MeshName, RegionName};
 use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::DocumentPath;
 use graticule_node_policy::document::{LoadedDocuments, starter};
 use graticule_node_reader::diagnostics::Diagnostic;
 use toml::{Table, Value};
@@ -32,10 +33,13 @@ pub(super) fn first(
     );
     let plan = format!(
         "# The settings that customers share. Each sign-up says where its customer may be served.\n\
-         version = 1\npools = \"{POOL}\"\nmatch = [{{ host = {} }}]\nredirect_http = true\n",
+         version = 1\n{NO_POOLS}\nmatch = [{{ host = {} }}]\nredirect_http = true\n",
         customer_hosts(domain)
     );
-    Ok(BTreeMap::from([(starter::FLEET.to_owned(), region.added_to(&fleet)?), (PLAN.to_owned(), plan)]))
+    Ok(BTreeMap::from([
+        (starter::FLEET.to_owned(), region.added_to(&fleet)?),
+        (PLAN.to_owned(), region.added_to_plan(&plan)),
+    ]))
 }
 
 /// Returns the host of the first plan, as it is written there.
@@ -98,6 +102,15 @@ impl NewRegion<'_> {
         Ok(parts.join("\n"))
     }
 
+    /// Returns the text of the first plan, which gets its pools with the fleet's first backends.
+    pub(super) fn added_to_plan(&self, plan: &str) -> String {
+        if self.backends.is_empty() {
+            plan.to_owned()
+        } else {
+            plan.replace(NO_POOLS, &format!("pools = \"{POOL}\""))
+        }
+    }
+
     /// Returns the region's country. Residency depends on it, so it is never guessed, and a contradiction is an error.
     fn country(&self, defined: Option<Country>) -> Result<Country, Failure> {
         let name = self.name;
@@ -114,8 +127,13 @@ impl NewRegion<'_> {
     }
 }
 
+pub(super) fn document_path(path: &str) -> Result<DocumentPath, Failure> {
+    path.parse::<DocumentPath>().map_err(|error| Failure::Failed(error.to_string()))
+}
+
 pub(super) const PLAN: &str = "plans/standard.toml";
 const POOL: &str = "app";
+const NO_POOLS: &str = "# The first invitation with --backend sets `pools` here.";
 
 #[cfg(test)]
 mod tests {

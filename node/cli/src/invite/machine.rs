@@ -8,7 +8,6 @@ use graticule_geo::Country;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::Node;
 use graticule_node_api::history::{NewHistory, SignedDocument};
-use graticule_node_consensus::history::DocumentPath;
 use graticule_node_policy::document::{load, starter};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
@@ -16,7 +15,7 @@ use graticule_node_tls::identity::IdentityError;
 use graticule_node_tls::identity::ca::{self, Authority};
 
 use super::context::OperatorContext;
-use super::documents::{self, NewRegion, PLAN};
+use super::documents::{self, NewRegion, PLAN, document_path};
 use super::running_fleet::RunningFleet;
 use super::secrets::{OPERATOR_TOKEN, ROOT_KEY, SIGNUP_KEY, Secrets, Shared, VIEWER_TOKEN};
 use crate::client::block_on;
@@ -40,7 +39,7 @@ pub(super) struct MachineOptions {
     #[arg(long, value_name = "ADDRESS")]
     backend: Vec<String>,
     /// Begin a fleet whose customers get the hosts ID.DOMAIN
-    #[arg(long, requires_all = ["backend", "email"], value_parser = serve::domain)]
+    #[arg(long, requires = "email", value_parser = serve::domain)]
     domain: Option<String>,
     /// With --domain, your address for the certificate authority, whose terms you accept with it
     #[arg(long, requires = "domain", value_name = "ADDRESS")]
@@ -109,9 +108,7 @@ impl MachineOptions {
                 return Ok(secrets);
             }
             Some(_) => "its context exists, so name the new fleet with --context NAME",
-            None => {
-                "begin a fleet with --domain, --backend and --email, or name the authority of yours with --ca"
-            }
+            None => "begin a fleet with --domain and --email, or name the authority of yours with --ca",
         };
         Err(Failure::Failed(format!("the fleet `{}` has no directory {shown}; {advice}", context.name)))
     }
@@ -229,8 +226,4 @@ impl Invitee<'_> {
 
 fn admin_url(mesh: SocketAddr) -> String {
     format!("https://{}", SocketAddr::new(mesh.ip(), ADMIN_PORT))
-}
-
-fn document_path(path: &str) -> Result<DocumentPath, Failure> {
-    path.parse::<DocumentPath>().map_err(|error| Failure::Failed(error.to_string()))
 }

@@ -6,7 +6,7 @@ use graticule_cli_common::AccessOptions;
 use graticule_node_api::{Node, client};
 use graticule_node_consensus::history::DocumentPath;
 
-use super::documents::{self, NewRegion};
+use super::documents::{self, NewRegion, PLAN, document_path};
 use super::secrets::{AUTHORITIES, OPERATOR_TOKEN, ROOT_KEY, Secrets};
 use crate::client::call_as;
 use crate::output::print_error;
@@ -26,8 +26,7 @@ impl RunningFleet {
     pub(super) async fn find(addresses: Vec<String>, secrets: &Secrets) -> Result<Self, Failure> {
         // Without an address, the token would go to whichever fleet is the default.
         if addresses.is_empty() {
-            let advice =
-                "invite its first node with --domain, --backend and --email, or restore contexts.toml";
+            let advice = "invite its first node with --domain and --email, or restore contexts.toml";
             return Err(Failure::with_cause("no node of the fleet is known", advice));
         }
         let access = AccessOptions {
@@ -56,7 +55,13 @@ impl RunningFleet {
         if new == old {
             return Ok(());
         }
-        let differences = [Difference { path, text: Some(new) }];
+        let mut differences = vec![Difference { path, text: Some(new) }];
+        let path = document_path(PLAN)?;
+        let old_plan = published.text(&path).unwrap_or_default();
+        let plan = region.added_to_plan(old_plan);
+        if plan != old_plan {
+            differences.push(Difference { path, text: Some(plan) });
+        }
         documents::check(published.load_with(&differences), &published.load()?.warnings)?;
         let note = format!("set up the region {}", region.name);
         print_error(format_args!("publishing fleet.toml to {note}"));
