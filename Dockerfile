@@ -16,9 +16,15 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && install -D --strip -t /programs "$node" target/dist/graticule-controller target/dist/graticule-sim target/dist/graticule-tui
 
 FROM debian:bookworm-slim
-# checkov:skip=CKV_DOCKER_2:The address and TLS of the admin API are configurable; orchestrators probe /v1/health.
 RUN useradd --uid 10001 --user-group --home-dir /var/lib/graticule --shell /usr/sbin/nologin graticule \
     && install -d -o graticule -g graticule -m 0750 /var/lib/graticule
+# Runtimes pass no capability to a user other than root. This copy of setpriv does, if the container has it. On the node's own
+# file, the capability would keep it from starting in a container without.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends libcap2-bin \
+    && rm -rf /var/lib/apt/lists/* \
+    && install -D /usr/bin/setpriv /usr/libexec/graticule/setpriv \
+    && setcap cap_net_bind_service=+ep /usr/libexec/graticule/setpriv
 # With `--build-arg WAF=true`, the image can also run the engine of the web application firewall.
 ARG WAF=false
 RUN if [ "$WAF" = true ]; then \
@@ -27,6 +33,7 @@ RUN if [ "$WAF" = true ]; then \
         && rm -rf /var/lib/apt/lists/*; \
     fi
 COPY --from=build /programs/ /usr/bin/
+COPY node/packaging/graticule-entrypoint /usr/bin/
 COPY node/packaging/debian/copyright /usr/share/doc/graticule/
 COPY docs /usr/share/doc/graticule/docs
 # Kubernetes can verify runAsNonRoot only for a numeric user.
@@ -34,5 +41,7 @@ USER 10001:10001
 # The only directory that a node writes to.
 VOLUME /var/lib/graticule
 EXPOSE 8080/tcp 7400-7464/udp
-ENTRYPOINT ["graticule"]
+# A new node may wait a minute for its copy of the history. For another admin address, set GRATICULE_ADMIN.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=90s CMD graticule ready || exit 1
+ENTRYPOINT ["graticule-entrypoint"]
 CMD ["node", "--config", "/etc/graticule/node.toml", "--set", "data=/var/lib/graticule"]

@@ -85,6 +85,25 @@ release_commit() { # VERSION
     esac
 }
 
+# Builds programs of release 0.5.0 once, from this repository's history, unless $PREVIOUS_BINARIES names a directory with them.
+use_previous_programs() { # PROGRAM...
+    local commit program missing=() source
+    commit="$(release_commit 0.5.0)"
+    PREVIOUS_BINARIES="$(realpath -m "${PREVIOUS_BINARIES:-$tools/released/$commit}")"
+    for program; do [ -x "$PREVIOUS_BINARIES/$program" ] || missing+=("$program"); done
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    git cat-file -e "$commit" || skip "this clone lacks the previous release; run git fetch --unshallow"
+    source="$(mktemp -d)"
+    git archive "$commit" | tar -x -C "$source"
+    (cd "$source" && CARGO_INCREMENTAL=0 cargo build --quiet --locked --workspace "${missing[@]/#/--bin=}" --target-dir target) ||
+        { rm -rf "$source" && fail "cannot build release 0.5.0"; }
+    for program in "${missing[@]}"; do
+        install -D "$source/target/debug/$program" "$PREVIOUS_BINARIES/$program.new"
+        mv "$PREVIOUS_BINARIES/$program"{.new,}
+    done
+    rm -rf "$source"
+}
+
 use_debian_package() { # COMMAND [PACKAGE]
     has "$1" && return
     has apt-get || return
@@ -193,7 +212,7 @@ cached_root() { # NAME DIRECTORY FUNCTION
     fi
 }
 
-bootstrap_minimal() { quietly unshare --mount debootstrap --variant=minbase --include=systemd,logrotate bookworm "$1"; }
+bootstrap_minimal() { quietly unshare --mount debootstrap --variant=minbase --include=systemd,logrotate,libcap2-bin bookworm "$1"; }
 
 bootstrap_cloud() {
     quietly unshare --mount debootstrap --variant=minbase \
@@ -203,7 +222,7 @@ bootstrap_cloud() {
             sh -ec 'apt-get update; apt-get install --yes --no-install-recommends cloud-init unattended-upgrades'
 }
 
-# Creates a minimal Debian 12 with systemd and logrotate.
+# Creates a minimal Debian 12 with systemd, logrotate and setcap.
 create_debian_root() { cached_root bookworm "$1" bootstrap_minimal; } # DIRECTORY
 
 # Creates a Debian 13 with cloud-init and an SSH server, like the images of the clouds.

@@ -49,7 +49,8 @@ class Node(Process):
         self.mesh.write_node(self.region, self.name, self.mesh_address, seeds, text)
 
     def until_ready(self) -> None:
-        self.until(f"{self.name} is ready", lambda: self.get_json("/v1/ready"))
+        """Waits until it is ready for requests, or for the beginning of a history."""
+        self.until(f"{self.name} is ready", lambda: self.get_json("/v1/ready?exclude=tenants-missing"))
 
     def usable_peers(self) -> int:
         return len(re.findall(r"alive +usable", self.admin("status")))

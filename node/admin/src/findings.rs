@@ -60,6 +60,10 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
     );
+    let lacks_history = state.history.as_ref().is_some_and(|history| history.state().catalogue.index() == 0);
+    if lacks_history && snapshot.policy.tenants.is_empty() {
+        findings.push(local::missing_history(state.peers.node.as_str(), state.peers.region.as_str()));
+    }
     findings.extend(settings::finding(state));
     findings.extend(local::unsafe_documents(&state.shared.hazards.load()));
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));

@@ -67,6 +67,7 @@ pub(super) fn describe(history: &HistoryState, mesh: String) -> api::History {
         voters: voter_names(history),
         automatic_voters: history.catalogue.voter_count() == VoterCount::Automatic
             && history.progress.candidacy.is_some(),
+        has_vote: history.progress.candidacy.map(|own| history.catalogue.voter(own.id).is_some()),
         changes: changes(history),
         rejected: rejected.collect(),
         id: format!("{:016x}", history.catalogue.history()),

@@ -29,6 +29,10 @@ pub struct History {
     /// `history.replace_voters = false`.
     #[serde(default)]
     pub automatic_voters: bool,
+    /// Whether the called node can vote. A voter that has lost its disk is among `voters`, but cannot. It is `null` at
+    /// nodes of release 0.5.0, and with `history.replace_voters = false`.
+    #[serde(default)]
+    pub has_vote: Option<bool>,
     /// The voters that do not respond to the leader.
     #[serde(default)]
     pub silent_voters: Vec<String>,

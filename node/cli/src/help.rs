@@ -31,7 +31,7 @@ pub(super) fn grouped(program: Command) -> Command {
 const GROUPS: &[(&str, &[&str])] = &[
     ("Get started", &["demo", "serve", "init"]),
     ("Set up and run nodes", &["node", "invite", "join", "ca", "token", "signer"]),
-    ("Inspect the fleet", &["status", "requests", "why", "budget", "usage", "evidence", "webhooks"]),
+    ("Inspect the fleet", &["status", "ready", "requests", "why", "budget", "usage", "evidence", "webhooks"]),
     ("Change documents", &["check", "schema", "openapi", "plan", "apply", "verify", "history"]),
     ("Manage tenants", &["tenant", "consumer", "domains", "purge", "waf"]),
     ("Maintain nodes", &["cordon", "uncordon", "drain", "undrain", "forget", "voter", "snapshot"]),

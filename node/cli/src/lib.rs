@@ -49,6 +49,7 @@ mod plan;
 mod publication;
 mod published;
 mod purge;
+mod ready;
 mod recovery;
 pub mod remote;
 mod requests;
@@ -109,6 +110,8 @@ enum Command {
     Ca(ca::CaOptions),
     /// Show the fleet as one node sees it
     Status(status::StatusOptions),
+    /// Check that a node is ready for requests, apart from a cordon; exit 1 if not
+    Ready(AdminOptions),
     /// Explain where a request would go, without sending one
     Why(why::WhyOptions),
     /// Find recent requests in the whole fleet, and show what happened to them
@@ -270,6 +273,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Undrain(options) => drain::undrain(&options),
         Command::Cordon(options) => cordon::cordon(&options),
         Command::Uncordon(options) => cordon::uncordon(&options),
+        Command::Ready(admin) => ready::run(&admin),
         Command::Forget(options) => forget::run(&options),
         Command::Signer(options) => signer::run(&options),
         Command::History(options) => history::run(&options),

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use graticule_cli_common::input::{SMALL_FILE_BYTES_MAX, read_certificates, read_text};
+use graticule_node_api::Ready;
 use graticule_node_api::tenants::{TenantCall, TenantProblem};
 use http::{Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
@@ -28,6 +30,8 @@ pub(crate) struct Admin {
     urls: Vec<Uri>,
     /// The index of the URL that is tried first.
     preferred: Cell<usize>,
+    /// Whether a change has found no majority of the voters since this was last reset.
+    lacks_majority: Cell<bool>,
     token_file: PathBuf,
     term: Rc<Term>,
 }
@@ -85,7 +89,7 @@ impl Admin {
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_DURATION_MAX));
         let client = Client::builder(TokioExecutor::new()).build(builder.enable_http1().wrap_connector(tcp));
-        Ok(Self { client, urls, preferred: Cell::new(0), token_file, term })
+        Ok(Self { client, urls, preferred: Cell::new(0), lacks_majority: Cell::new(false), token_file, term })
     }
 
     /// Returns whether no call crosses a network in cleartext.
@@ -96,6 +100,40 @@ impl Admin {
                 || host == "localhost"
                 || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         })
+    }
+
+    /// Returns whether a node lacks its tenants, or a change has found no majority since the last call.
+    pub(crate) async fn suspects_lost_volumes(&self) -> bool {
+        self.lacks_majority.take() || self.have_tenants().await.contains(&Some(false))
+    }
+
+    /// Prefers a node that has the fleet's tenants. Fails if nodes respond, but would all list none for want of a history.
+    pub(crate) async fn prefer_node_with_tenants(&self) -> Result<(), AdminError> {
+        let answers = self.have_tenants().await;
+        if let Some(index) = answers.iter().position(|has_tenants| *has_tenants == Some(true)) {
+            self.preferred.set(index);
+        } else if answers.contains(&Some(false)) {
+            return Err(AdminError::Problem {
+                status: 409,
+                kind: "no-history".to_owned(),
+                detail: NO_HISTORY.to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the answer of each node; `None` if it gives none.
+    async fn have_tenants(&self) -> Vec<Option<bool>> {
+        let ask = |url: &Uri| {
+            let request = Request::get(format!("{}/v1/ready", url.to_string().trim_end_matches('/')));
+            async {
+                let response =
+                    timeout(CONNECT_DURATION_MAX, self.send(request.body(Full::default()).ok()?)).await;
+                let ready: Ready = serde_json::from_slice(&response.ok()?.ok()?.1).ok()?;
+                Some(ready.reasons.iter().all(|reason| reason != "tenants-missing"))
+            }
+        };
+        join_all(self.urls.iter().map(ask)).await
     }
 
     /// Makes a call that can be repeated, at each node until one is able to respond.
@@ -117,8 +155,11 @@ impl Admin {
                         let kind = kind.unwrap_or_default().to_owned();
                         let is_about_node = status >= 500
                             || matches!(status, 200..300 | 401 | 429)
-                            || kind == "no-signing-key";
-                        let error = AdminError::Problem { status, kind, detail: error.to_string() };
+                            || ["no-history", "no-signing-key"].contains(&kind.as_str());
+                        self.lacks_majority.update(|lacks| lacks || kind == "no-majority");
+                        let detail =
+                            if kind == "no-history" { NO_HISTORY.to_owned() } else { error.to_string() };
+                        let error = AdminError::Problem { status, kind, detail };
                         if !is_about_node {
                             self.preferred.set(index);
                             return Err(error);
@@ -150,12 +191,7 @@ impl Admin {
         let request = request.body(Full::new(Bytes::copy_from_slice(call.body())))?;
         let is_change = call.method() != Method::GET;
         let duration_max = if is_change { CHANGE_DURATION_MAX } else { READ_DURATION_MAX };
-        let mut exchange = Box::pin(async {
-            let (head, body) = self.client.request(request).await?.into_parts();
-            let body =
-                Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
-            anyhow::Ok((head.status.as_u16(), body.to_bytes()))
-        });
+        let mut exchange = Box::pin(self.send(request));
         // The term is checked at every step, because the process can be frozen while it connects.
         let fenced = poll_fn(|context| {
             if is_change && !self.term.is_leading() {
@@ -165,8 +201,16 @@ impl Admin {
         });
         timeout(duration_max, fenced).await.context("timed out")?
     }
+
+    async fn send(&self, request: Request<Full<Bytes>>) -> anyhow::Result<(u16, Bytes)> {
+        let (head, body) = self.client.request(request).await?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+        Ok((head.status.as_u16(), body.to_bytes()))
+    }
 }
 
+const NO_HISTORY: &str =
+    "the nodes have no history yet; if they have lost their volumes, see the Events of their StatefulSet";
 const CONNECT_DURATION_MAX: Duration = Duration::from_secs(2);
 const READ_DURATION_MAX: Duration = Duration::from_secs(10);
 /// A node takes up to 30 s to publish, and waits up to 20 s for the others.

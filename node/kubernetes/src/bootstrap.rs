@@ -1,7 +1,7 @@
 //! `graticule-controller bootstrap`: the chart's Job, which creates missing keys and begins the history.
 //!
 //! Every step first looks at what exists, and stores a secret before anything depends on it. So the Job may be
-//! interrupted and repeated.
+//! interrupted and repeated. With `--repair`, it is the chart's `CronJob`, which looks after lost volumes.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -14,7 +14,10 @@ mod documents;
 mod history;
 mod invitation;
 mod keys;
+mod port_forward;
 mod program;
+mod record;
+mod repair;
 mod sealing;
 mod settings;
 mod store;
@@ -28,14 +31,29 @@ pub(crate) struct Options {
     /// The values of the release, as the chart writes them
     #[arg(long, value_name = "JSON")]
     settings: String,
+    /// Only continue or replace a history whose volumes are lost, and only if that is safe
+    #[arg(long)]
+    repair: bool,
 }
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let settings: Settings = serde_json::from_str(&options.settings).context("invalid --settings")?;
     let store = Store::new(kube::Client::try_default().await.context("cannot find the API server")?);
-    let deadline = Instant::now() + RETRY_TIME_MAX;
+    if !options.repair {
+        retry(SETUP_TIME_MAX, async || set_up(&settings, &store).await).await?;
+        tracing::info!("the release is set up");
+    } else if let Err(error) = retry(REPAIR_TIME_MAX, async || repair::attempt(&settings, &store).await).await
+    {
+        store.announce(&settings.cluster.name, "RepairNeeded", &format!("{error:#}")).await?;
+        return Err(error);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn retry(time_max: Duration, attempt: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + time_max;
     let mut logged = String::new();
-    while let Err(error) = attempt(&settings, &store).await {
+    while let Err(error) = attempt().await {
         if error.is::<InvalidSettings>() || Instant::now() >= deadline {
             return Err(error);
         }
@@ -46,15 +64,14 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         sleep(RETRY_INTERVAL).await;
     }
-    tracing::info!("the release is set up");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-async fn attempt(settings: &Settings, store: &Store) -> anyhow::Result<()> {
+async fn set_up(settings: &Settings, store: &Store) -> anyhow::Result<()> {
     let program = Program::new()?;
     if let Some(secret) = &settings.invitation {
         invitation::accept(settings, store, secret).await?;
-        keys::create_own(settings, store, &program).await?;
+        keys::create_own(settings, store, &program).await
     } else {
         if settings.await_restore {
             keys::require_former(settings, store).await?;
@@ -63,12 +80,12 @@ async fn attempt(settings: &Settings, store: &Store) -> anyhow::Result<()> {
         certificates::issue_own(settings, store, &program, &mesh).await?;
         keys::create_shared(settings, store, &program).await?;
         keys::create_own(settings, store, &program).await?;
-        history::reconcile(settings, store, &program).await?;
+        history::reconcile(settings, store, &program).await
     }
-    // Last, because the controller's pods wait for it, and `helm install --wait` for them.
-    keys::hand_to_controller(settings, store).await
 }
 
 /// Long enough for the volumes of new pods, or for an update of several.
-const RETRY_TIME_MAX: Duration = Duration::from_mins(15);
+const SETUP_TIME_MAX: Duration = Duration::from_mins(15);
+/// Long enough for a pod to be replaced. The controller starts the Job again.
+const REPAIR_TIME_MAX: Duration = Duration::from_mins(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -18,6 +18,7 @@ pub(crate) struct Health {
     pub(crate) leading: Number,
     pub(crate) tenants: Number,
     pub(crate) failing_tenants: Number,
+    pub(crate) other_tenants: Number,
     pub(crate) admin_failures: Number,
     pub(crate) status_writes: Number,
     pub(crate) status_failures: Number,
@@ -56,6 +57,11 @@ impl Health {
                 "failing_tenants",
                 "Hosts that are not served as the resources ask.",
                 if_leading(&self.failing_tenants),
+            ),
+            (
+                "other_tenants",
+                "Tenants that this controller could not publish again.",
+                if_leading(&self.other_tenants),
             ),
             (
                 "admin_failures_total",

@@ -6,6 +6,7 @@ mod tenants;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{Memory, Settings, Translation, translate_after};
 use tokio::sync::mpsc;
@@ -45,7 +46,7 @@ impl Environment {
     async fn recall(&self) -> Memory {
         let publisher = Publisher { admin: &self.admin, controller_name: &self.settings.controller_name };
         loop {
-            match publisher.recall().await {
+            match self.admin.prefer_node_with_tenants().and_then(|()| publisher.recall()).await {
                 Ok(memory) => return memory,
                 Err(error) => {
                     tracing::warn!(%error, "cannot list tenants; changing nothing until that works");
@@ -162,6 +163,6 @@ impl<'a> Leader<'a> {
 /// Resources that are applied together arrive on different watches, but within this time.
 const TRANSLATION_PAUSE_MIN: Duration = Duration::from_millis(50);
 const TICK: Duration = Duration::from_millis(250);
-const RECALL_PAUSE: Duration = Duration::from_secs(2);
+const RECALL_PAUSE: Duration = Duration::from_secs(1);
 /// Longer than Helm takes from deleting the classes to stopping the pods.
 const CLASS_GRACE_MAX: Duration = Duration::from_mins(1);

@@ -9,6 +9,7 @@ mod health;
 mod leader;
 mod publish;
 mod queue;
+mod repair_job;
 mod run;
 mod term;
 #[cfg(test)]

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use graticule_controller_core::model::Table;
 use graticule_controller_core::{
-    Failure, KeyPair, Memory, Objection, Salvage, Served, Tenant, closing_patch, is_written_by,
+    Failure, KeyPair, Memory, Objection, Salvage, Served, Tenant, closing_patch, is_reproducible,
+    is_written_by,
 };
 use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, Parameter, Removal, RolloutState, TenantCall, TenantPage,
@@ -49,15 +50,26 @@ pub(crate) enum Publication {
     Failed(Failure),
 }
 
+/// The tenants of the fleet.
+#[derive(Default)]
+pub(crate) struct Listing {
+    /// The versions of those that this controller has created.
+    pub(crate) versions: BTreeMap<String, u64>,
+    /// The number of those that it could not publish again.
+    pub(crate) others: usize,
+}
+
 impl Publisher<'_> {
-    /// Returns the versions of the tenants that this controller has created.
-    pub(crate) async fn list(self) -> Result<BTreeMap<String, u64>, AdminError> {
-        let mut versions = BTreeMap::new();
-        self.for_each_own(|tenant| {
-            versions.insert(tenant.id, tenant.version);
+    pub(crate) async fn list(self) -> Result<Listing, AdminError> {
+        let mut listing = Listing::default();
+        self.for_each(|tenant| {
+            listing.others += usize::from(!is_reproducible(self.controller_name, &tenant.document));
+            if self.is_own(&tenant) {
+                listing.versions.insert(tenant.id, tenant.version);
+            }
         })
         .await?;
-        Ok(versions)
+        Ok(listing)
     }
 
     /// Returns what earlier leaders have published.
@@ -78,13 +90,20 @@ impl Publisher<'_> {
     }
 
     async fn for_each_own(self, mut visit: impl FnMut(TenantResource)) -> Result<(), AdminError> {
+        self.for_each(|tenant| {
+            if self.is_own(&tenant) {
+                visit(tenant);
+            }
+        })
+        .await
+    }
+
+    async fn for_each(self, mut visit: impl FnMut(TenantResource)) -> Result<(), AdminError> {
         let mut after = None;
         loop {
             let call = TenantCall::<TenantPage>::new(TenantRoute::ListTenants, &[]);
             let page = self.admin.call(&call.with(Parameter::After, after.as_deref())).await?;
-            for tenant in page.items.into_iter().filter(|tenant| self.is_own(tenant)) {
-                visit(tenant);
-            }
+            page.items.into_iter().for_each(&mut visit);
             if page.next <= after {
                 return Ok(());
             }

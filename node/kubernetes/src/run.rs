@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{
     Addresses, CONTROLLER_NAME, ListenerName, NginxConfig, PoolDefaults, Settings, withdrawals,
@@ -26,6 +26,7 @@ use crate::election::Election;
 use crate::health::{self, Health};
 use crate::leader::{Environment, Leader};
 use crate::publish::Publisher;
+use crate::repair_job;
 use crate::term::Term;
 use crate::watch::{Update, follow};
 
@@ -100,6 +101,9 @@ pub(crate) struct Options {
         env = "GRATICULE_CONTROLLER_LEASE"
     )]
     lease: String,
+    /// The chart's `CronJob` that repairs the loss of volumes, in the same namespace
+    #[arg(long, value_name = "NAME", env = "GRATICULE_CONTROLLER_REPAIR_JOB")]
+    repair_job: Option<String>,
     /// The name of this replica [default: the host name]
     #[arg(long, value_name = "NAME", env = "GRATICULE_CONTROLLER_IDENTITY")]
     identity: Option<String>,
@@ -162,9 +166,11 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             environment.health.until_ready().await;
             election.campaign(&term, leading_sender).await;
         };
+        let repairs = options.repair_job.as_deref().map(|name| repair_job::watch(&environment, name));
         tokio::select! {
             () = Box::pin(campaign) => Ok(()),
             result = Box::pin(control(&environment, leading)) => result,
+            Some(()) = Box::pin(OptionFuture::from(repairs)) => Ok(()),
         }
     });
     let result = tokio::select! {

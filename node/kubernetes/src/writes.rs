@@ -50,33 +50,44 @@ impl Write {
     }
 
     async fn send_event(&self, client: &kube::Client, warning: &Objection) -> kube::Result<()> {
-        let Name { namespace, name } = &self.name;
-        let kind = &self.observed.resource.kind;
-        tracing::warn!(kind, name = %self.name, reason = warning.reason, "{}", warning.message);
-        let event = Event {
-            metadata: ObjectMeta { generate_name: Some("graticule-".to_owned()), ..ObjectMeta::default() },
-            involved_object: ObjectReference {
-                api_version: Some(self.observed.resource.api_version.clone()),
-                kind: Some(kind.clone()),
-                namespace: Some(namespace.clone()),
-                name: Some(name.clone()),
-                uid: self.observed.uid.clone(),
-                ..ObjectReference::default()
-            },
-            type_: Some("Warning".to_owned()),
-            reason: Some(warning.reason.to_owned()),
-            message: Some(warning.message.chars().take(MESSAGE_CHARS_MAX).collect()),
-            source: Some(EventSource { component: Some("graticule-controller".to_owned()), host: None }),
-            count: Some(1),
-            first_timestamp: Some(Time(now())),
-            last_timestamp: Some(Time(now())),
-            ..Event::default()
+        let object = ObjectReference {
+            api_version: Some(self.observed.resource.api_version.clone()),
+            kind: Some(self.observed.resource.kind.clone()),
+            namespace: Some(self.name.namespace.clone()),
+            name: Some(self.name.name.clone()),
+            uid: self.observed.uid.clone(),
+            ..ObjectReference::default()
         };
-        match Api::namespaced(client.clone(), namespace).create(&PostParams::default(), &event).await {
-            // A namespace that is being deleted accepts nothing new. The log has the warning.
-            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(()),
-            result => result.map(drop),
-        }
+        send_warning(client, object, warning.reason, &warning.message).await
+    }
+}
+
+/// Logs a warning about an object, and writes it as an Event.
+pub(crate) async fn send_warning(
+    client: &kube::Client,
+    object: ObjectReference,
+    reason: &str,
+    message: &str,
+) -> kube::Result<()> {
+    let namespace = object.namespace.clone().unwrap_or_default();
+    let name = Name::new(&namespace, object.name.as_deref().unwrap_or_default());
+    tracing::warn!(kind = object.kind, %name, reason, "{message}");
+    let event = Event {
+        metadata: ObjectMeta { generate_name: Some("graticule-".to_owned()), ..ObjectMeta::default() },
+        involved_object: object,
+        type_: Some("Warning".to_owned()),
+        reason: Some(reason.to_owned()),
+        message: Some(message.chars().take(MESSAGE_CHARS_MAX).collect()),
+        source: Some(EventSource { component: Some("graticule-controller".to_owned()), host: None }),
+        count: Some(1),
+        first_timestamp: Some(Time(now())),
+        last_timestamp: Some(Time(now())),
+        ..Event::default()
+    };
+    match Api::namespaced(client.clone(), &namespace).create(&PostParams::default(), &event).await {
+        // A namespace that is being deleted accepts nothing new. The log has the warning.
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(()),
+        result => result.map(drop),
     }
 }
 

@@ -71,10 +71,10 @@ controller:
   invite: {}
   # In another cluster: the Secret with its `invitation`. It also needs mesh.seeds.
   invitation: ""
-  # After the loss of all volumes: the Job begins no history, and waits for `graticule snapshot restore`.
+  # After the loss of all volumes: no Job begins a history; the setup Job waits for `graticule snapshot restore`.
   awaitRestore: false
 
-  # These apply to the Job too.
+  # These apply to the Jobs too.
   resources:
     requests:
       cpu: 100m
@@ -102,13 +102,21 @@ mesh:
   port: 7400
   # HOST:PORT of nodes in other clusters. The pods of a release find each other.
   seeds: []
+  # The Service NAME-seed, whose address outlasts the pods, for `seeds` of other clusters.
+  seedService:
+    # NodePort or LoadBalancer. By default, there is a NodePort with controller.invite, and otherwise no such Service.
+    type: ""
+    annotations: {}
 
+# Also serve on the pods' machines, at the ports of the Service, such as 80 and 443. Needs the Pod Security level `privileged`.
+hostPort:
+  enabled: false
 # Use the addresses of the machines, if other clusters cannot reach those of pods. Needs the Pod Security level `privileged`.
 hostNetwork: false
 # Whether the first address of a pod is IPv6.
 ipv6: false
 
-# The ports in the pod.
+# The ports in the pod. With hostNetwork, `http` and `https` may be 80 and 443.
 ports:
   http: 8080
   https: 8443
@@ -181,6 +189,8 @@ podMonitor:
   metricRelabelings: []
   # A PrometheusRule that fires 30 days before a certificate of the mesh expires; later if it lives less than 90 days.
   certificateAlert: true
+  # With the controller, also alerts about it, and about a lost history.
+  controllerAlerts: true
 
 discovery:
   # With false, pods get no token and no permission.
@@ -195,9 +205,9 @@ admin:
   tokens: []
 
 drain:
-  # How long a terminating pod still accepts connections: longer than the load balancer takes to notice.
-  delaySeconds: 15
-  deadlineSeconds: 40
+  # How long a terminating pod still accepts connections: longer than the load balancer takes to notice. AWS's needs 20 s.
+  delaySeconds: 30
+  deadlineSeconds: 55
 
 # The engine of the web application firewall, as a sidecar; see docs/guides/waf.md.
 waf:

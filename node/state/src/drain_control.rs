@@ -46,6 +46,7 @@ impl DrainControl {
     /// Handles an input. Returns the resulting stage, or an error if the shutdown can no longer be
     /// changed in this way.
     pub fn tell(&self, input: ShutdownInput) -> Result<ShutdownStage, UndrainError> {
+        self.shared.readiness.is_terminating.fetch_or(input == ShutdownInput::Signal, Ordering::Relaxed);
         let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
         self.commanded.notify_one();
         if input == ShutdownInput::Signal && self.was_signalled.swap(true, Ordering::Relaxed) {

@@ -166,9 +166,11 @@ pub struct Readiness {
     pub joining: watch::Sender<bool>,
     /// Whether the node has just started with documents that others may have replaced, and accepts no clients.
     pub outdated: watch::Sender<bool>,
-    /// Whether the history may have tenants or hosts that the snapshot lacks. The node stays ready, but does not decrypt
-    /// for unknown server names.
+    /// Whether the history may have tenants or hosts that the snapshot lacks. The node does not decrypt for unknown server
+    /// names, and is ready only if it has any tenant.
     pub may_lack_tenants: AtomicBool,
+    /// Whether a signal has begun the drain, so that its sender knows of it.
+    pub is_terminating: AtomicBool,
     /// Whether the node has yet to copy the certificates of its peers.
     pub lacks_certificates: watch::Sender<bool>,
     /// Whether the node has just started, may have been cordoned in its absence, and accepts no clients.
@@ -359,9 +361,12 @@ impl NodeState {
         let snapshot = self.snapshots.current.load();
         let lacks_feed = snapshot.feeds.stage == FeedStage::Starting
             && snapshot.policy.deny_feeds.iter().any(|feed| snapshot.feeds.awaits(feed));
+        let lacks_tenants =
+            self.readiness.may_lack_tenants.load(Ordering::Acquire) && snapshot.policy.tenants.is_empty();
         let reasons = [
             (self.drain.is_draining(), Unready::Draining),
             (*self.readiness.joining.borrow(), Unready::Joining),
+            (lacks_tenants, Unready::TenantsMissing),
             (self.readiness.is_certificate_expired.load(Ordering::Relaxed), Unready::CertificateExpired),
             (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), Unready::Revoked),
             (!self.readiness.left_to_peers.load().is_empty(), Unready::EndpointsMissing),
@@ -376,11 +381,14 @@ impl NodeState {
         self.unready_reasons().next().is_none()
     }
 
-    /// Answers a check of `ingress.ready_path`, whose query may name a reason that does not count.
+    /// Answers a check of `ingress.ready_path`, whose query may name reasons that do not count. `terminating` stands for
+    /// a drain after a signal: Kubernetes forwards connections to a deleted pod only while that passes its probe.
     pub fn passes_check(&self, query: Option<&str>) -> bool {
-        let excluded =
-            query.and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("exclude=")));
-        self.unready_reasons().all(|reason| excluded == Some(reason.as_ref()))
+        let pairs = || query.unwrap_or_default().split('&');
+        let excludes = |name: &str| pairs().any(|pair| pair.strip_prefix("exclude=") == Some(name));
+        let is_expected = self.readiness.is_terminating.load(Ordering::Relaxed) && excludes("terminating");
+        self.unready_reasons()
+            .all(|reason| excludes(reason.as_ref()) || reason == Unready::Draining && is_expected)
     }
 
     /// Discards what may be outdated because peers have not known this node for a while, and sent it no orders.

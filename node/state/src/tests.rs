@@ -88,3 +88,25 @@ fn only_a_starting_node_is_unready_without_the_list_of_a_denying_feed() {
     assert!(reasons_in(FeedStage::Overdue).is_empty());
     assert!(reasons_in(FeedStage::Running).is_empty());
 }
+
+#[test]
+fn node_that_awaits_its_tenants_is_not_ready() {
+    let (shared, _refusals) = shared();
+    shared.update(|snapshot| snapshot.policy = Arc::new(policy(&[])));
+    assert!(shared.is_ready(), "a fleet may have no tenants");
+    shared.readiness.may_lack_tenants.store(true, Ordering::Relaxed);
+    assert_eq!(shared.unready_reasons().collect::<Vec<_>>(), [Unready::TenantsMissing]);
+}
+
+#[test]
+fn check_can_exclude_a_drain_that_a_signal_has_begun() {
+    let (shared, _refusals) = shared();
+    let probe = Some("exclude=cordoned&exclude=terminating");
+    shared.drain.begin();
+    assert!(!shared.passes_check(probe), "an operator has drained it");
+    shared.readiness.is_terminating.store(true, Ordering::Relaxed);
+    assert!(shared.passes_check(probe));
+    assert!(!shared.passes_check(None));
+    shared.readiness.joining.send_replace(true);
+    assert!(!shared.passes_check(probe));
+}

@@ -6,6 +6,7 @@
 pub enum Unready {
     Draining,
     Joining,
+    TenantsMissing,
     CertificateExpired,
     Revoked,
     EndpointsMissing,

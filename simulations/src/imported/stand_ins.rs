@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_control::documents::Documents;
-use graticule_node_policy::policy::{HostPattern, PoolName};
+use graticule_node_policy::policy::{Gate, HostPattern, PoolName};
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::{self, Node};
 use graticule_node_reader::value_readers;
@@ -78,7 +78,7 @@ pub(crate) fn stand_ins(
         listeners: calls.iter().filter_map(|call| call.listener).collect(),
         backend_aliases,
         has_providers: !directory.policy().fleet.providers.is_empty(),
-        has_waf: gates.any(|gate| gate.all_routes().any(|route| route.waf.is_some())),
+        has_waf: gates.any(Gate::has_waf),
         backend_tls: keys::backend_tls()?,
     })
 }

@@ -145,10 +145,11 @@ impl Node {
         self.until_ready().await;
     }
 
-    /// Waits until it is ready for requests.
+    /// Waits until it is ready for requests, or for the beginning of a history.
     pub async fn until_ready(&self) {
         eventually(&format!("{} is ready", self.name), Duration::from_secs(15), async || {
-            if self.is_ready().await { Ok(()) } else { Err("not yet") }
+            let reasons = self.call(&client::ready()).await.map_err(|_| "no answer")?.reasons;
+            if reasons.iter().all(|reason| reason == "tenants-missing") { Ok(()) } else { Err("not yet") }
         })
         .await;
     }

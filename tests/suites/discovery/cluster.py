@@ -21,7 +21,7 @@ CONTROLLERS = "deployment,replicaset,statefulset,endpointslice,serviceaccount,ro
 class Cluster(contextlib.ExitStack):
     """Sets KUBECONFIG, with the contexts `eu` and `us` for the same server."""
 
-    def __init__(self, directory, address=ADDRESS):
+    def __init__(self, directory, address=ADDRESS, *options):
         super().__init__()
         self.address = address
         self.home = directory / "cluster"
@@ -43,6 +43,7 @@ class Cluster(contextlib.ExitStack):
             *(f"--token-auth-file={self.home}/tokens.csv", "--authorization-mode=RBAC"),
             *(f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}"),
             *(f"--service-account-issuer=https://{address}", "--service-cluster-ip-range=10.96.0.0/24"),
+            *options,
         )
         self.push(self.server)
         self.start_server()

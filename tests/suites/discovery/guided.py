@@ -21,15 +21,19 @@ class Guided(Case):
     @classmethod
     def setUpClass(cls) -> None:
         super().setUpClass()
-        route_apps()
-        cls.cluster = cls.enterClassContext(Cluster(cls.directory))
-        cls.cluster.start_controllers("job", "garbagecollector")
-        cls.kubelet = cls.enterClassContext(Kubelet(cls.cluster))
+        cls.start_cluster()
         cls.shell = cls.enterClassContext(contextlib.closing(tutorial.Shell(cls.directory, ["bash"])))
         cls.sh(f'ln -s "{ROOT}/node" "{ROOT}/docs" .; IMAGE=graticule')
         # No load balancer has to notice that a pod terminates.
         cls.sh('helm() { command helm "$@" --timeout=9m --set drain.delaySeconds=4 $options; }')
         cls.follow("kubernetes.md", "Prepare")
+
+    @classmethod
+    def start_cluster(cls) -> None:
+        route_apps()
+        cls.cluster = cls.enterClassContext(Cluster(cls.directory))
+        cls.cluster.start_controllers("job", "cronjob", "garbagecollector", "pvc-protection")
+        cls.kubelet = cls.enterClassContext(Kubelet(cls.cluster))
 
     @classmethod
     def sh(cls, commands: str) -> str:

@@ -1,14 +1,23 @@
-"""Stands in for scheduler, kubelet, load balancers and cluster DNS. Pods of the chart run their programs, others an `App`."""
+"""Stands in for scheduler, kubelet, kube-proxy, load balancers and DNS. The chart's pods run their programs, others an `App`."""
 
 import contextlib
 import threading
 import time
+from pathlib import Path
 
-from container import Container, Job, create_bridge, has_volumes
+from container import GATEWAY, Container, Job, create_bridge, has_volumes
+from harness import run
 from traffic import App
 
 CONTAINERS = {"graticule": Container, "controller": Container, "bootstrap": Job, "check": Job}
 LOAD_BALANCER = "192.0.2.1"
+NAT = """
+add table proxy
+flush table proxy
+add chain proxy in { type nat hook prerouting priority -100; }
+add chain proxy out { type nat hook postrouting priority 100; }
+add rule proxy out ct status dnat masquerade
+"""
 
 
 class Kubelet(contextlib.AbstractContextManager):
@@ -21,6 +30,8 @@ class Kubelet(contextlib.AbstractContextManager):
         self.hosts.touch()
         create_bridge()
         cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
+        cluster.call("PATCH", "/api/v1/nodes/machine/status", {"status": {"addresses": [{"type": "InternalIP", "address": GATEWAY}]}})
+        self.rules = ""
         self.stopped = threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
@@ -39,6 +50,7 @@ class Kubelet(contextlib.AbstractContextManager):
                     self.reconcile(pod)
                 self.write_hosts(pods)
                 self.assign_addresses()
+                self.forward_seeds()
             except OSError as error:
                 # Tests stop the API server.
                 if str(error) != self.error:
@@ -93,6 +105,19 @@ class Kubelet(contextlib.AbstractContextManager):
             if not service["status"]["loadBalancer"]:
                 path = f"/api/v1/namespaces/{service['metadata']['namespace']}/services/{service['metadata']['name']}/status"
                 self.cluster.call("PATCH", path, {"status": {"loadBalancer": {"ingress": [{"ip": LOAD_BALANCER}]}}})
+
+    def forward_seeds(self):
+        """Forwards the node port of each Service NAME-seed to the first pod."""
+        rules = ""
+        for service in self.cluster.call("GET", "/api/v1/services?fieldSelector=spec.type=NodePort")["items"]:
+            metadata, port = service["metadata"], service["spec"]["ports"][0]
+            for pod in self.workloads(Container, metadata["namespace"]):
+                if pod.name == metadata["name"].removesuffix("-seed") + "-0":
+                    rules += f"add rule proxy in ip daddr {GATEWAY} udp dport {port['nodePort']} dnat to {pod.address}:{port['port']}\n"
+        if rules != self.rules:
+            run("nft", "-f", "-", stdin=NAT + rules)
+            Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+            self.rules = rules
 
     def workloads(self, kind, namespace="shop"):
         return [each for each in list(self.running.values()) if isinstance(each, kind) and each.namespace == namespace]

@@ -170,6 +170,7 @@ class Chart(Guided):
             ({"replicaCount": 3}, "replicaCount"),
             ({"mesh": {"seeds": ["no-port"]}}, "/mesh/seeds"),
             ({"drain": {"delaySeconds": 60}}, "must be more than"),
+            ({"hostNetwork": True, "hostPort": {"enabled": True}}, "exclude each other"),
             ({"documents": {"configMap": ""}}, "nodes need documents"),
             ({"region": "a" * 50}, "set fullnameOverride"),
             ({"settings": {"name": "a"}}, "the same in all pods"),

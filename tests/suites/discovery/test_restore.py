@@ -4,7 +4,7 @@ import json
 import shutil
 
 from cluster import kubectl
-from container import Job
+from container import Container, Job
 from guided import HOST, NAME, Guided
 from harness import eventually, tail
 from traffic import post
@@ -40,7 +40,8 @@ class Restore(Guided):
         self.sh(f"{install} --set controller.awaitRestore=true")
         self.until_logged("as controller.awaitRestore says")
 
-        (node,) = eventually("the node is ready", lambda: self.nodes(NAMESPACE))
+        (node,) = [each for each in self.kubelet.workloads(Container, NAMESPACE) if each.name == f"{NAME}-0"]
+        self.assertFalse(node.ready)
         token = self.sh(f"kubectl get secret -n {NAMESPACE} {NAME}-tokens -o jsonpath='{{.data.operator}}' | base64 -d")
         access = "--admin=https://127.0.0.1:9901", f"--admin-ca={node.home}/admin-tls/default.pem", f"--token={token}"
         key = self.sh("realpath authority/root.key").strip()
@@ -49,9 +50,21 @@ class Restore(Guided):
         self.until_served()
         kubectl("create", "ingress", "later", "--class=graticule", "--rule=later.example/*=api:http")
         self.until_served("later.example")
+        self.restore_without_a_command()
+
+    def restore_without_a_command(self) -> None:
+        """Deletes the claim too, so that the repair Job knows that the volume will not return."""
+        self.sh(f"helm upgrade graticule node/packaging/chart -n {NAMESPACE} -f values.yaml --wait --wait-for-jobs")
+        kubectl("scale", "-n", NAMESPACE, f"statefulset/{NAME}", "--replicas=0")
+        kubectl("delete", "pvc", "-n", NAMESPACE, f"data-{NAME}-0")
+        shutil.rmtree(self.cluster.home / f"data-{NAME}-0")
+        kubectl("scale", "-n", NAMESPACE, f"statefulset/{NAME}", "--replicas=1")
+        eventually("the Job reports", lambda: "restored from the archive" in kubectl("get", "events", "-n", NAMESPACE))
+        self.until_served("later.example")
 
     def until_logged(self, text: str) -> None:
         eventually(f"the Job logs {text}", lambda: any(text in tail(job.log) for job in self.kubelet.workloads(Job, NAMESPACE)))
 
     def until_served(self, host: str = HOST) -> None:
+        eventually("the node is ready", lambda: self.listeners(NAMESPACE))
         self.assertIn(eventually(f"{host} is served", lambda: post(self.listeners(NAMESPACE)[0], host)), self.kubelet.apps())

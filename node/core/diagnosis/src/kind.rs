@@ -136,6 +136,8 @@ kinds! {
         "Tell the owner of the domain; `graticule domains` shows the records to set.";
     FilesRefused: "files-refused", "invalid-document",
         "Correct the file before the node restarts; `graticule status` at that node shows how.";
+    HistoryMissing: "history-missing", "history-missing",
+        "Let the node reach one that has the history. If none has, restore or begin it.";
     HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
         "Run `graticule voter list`, and read the logs of these nodes.";
     VoterSilent: "voter-silent", "voter-silent",

@@ -174,6 +174,14 @@ pub fn delegation(zone: &str, faults: &[String]) -> Option<Finding> {
     })
 }
 
+/// Returns the problem of a node that has neither a history nor tenants in its files.
+pub fn missing_history(node: &str, region: &str) -> Finding {
+    let cause = "it has no history, and reaches no node that has one".to_owned();
+    let finding =
+        Kind::HistoryMissing.finding(Severity::Critical, node, format!("{node} has no tenants"), cause);
+    Finding { region: Some(region.to_owned()), ..finding }
+}
+
 /// Returns one finding for all hazards of the documents in force. Each is the name of its file, and its message.
 pub fn unsafe_documents(hazards: &[(String, String)]) -> Option<Finding> {
     let (file, message) = hazards.first()?;

@@ -96,7 +96,7 @@ fn unknown_rules(snapshot: &Snapshot, known: &BTreeSet<u32>) -> BTreeSet<(Tenant
             && gate.has_waf()
             && tenant.served_in().contains(snapshot.here.region)
         {
-            let tables = gate.all_routes().filter_map(|route| route.waf.as_ref());
+            let tables = gate.all_tables().filter_map(|route| route.waf.as_ref());
             let rules = tables.flat_map(|waf| waf.table.unknown_rules(known));
             let room = WARNINGS_MAX - unknown.len();
             unknown.extend(rules.take(room).map(|rule| (tenant.id.clone(), rule)));
@@ -117,7 +117,7 @@ fn affected(snapshot: &Snapshot) -> AffectedTenants {
 }
 
 fn needs_engine(snapshot: &Snapshot, tenant: &Tenant) -> bool {
-    tenant.gate.as_ref().is_some_and(|gate| gate.all_routes().any(|route| route.waf.is_some()))
+    tenant.gate.as_ref().is_some_and(|gate| gate.has_waf())
         && tenant.served_in().contains(snapshot.here.region)
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::claim::Claim;
 use crate::ingress::confine_guests;
+use crate::lifts::RESTRICTIONS;
 use crate::model::{Action, Host, Kind, Pool, Rule, Source};
 use crate::ownership::Ownership;
 use crate::report::{Objection, Reports};
@@ -176,7 +177,7 @@ impl<'a> Hosts<'a> {
 /// Returns at most `room` rules that keep the requests of refused ones from other backends. Restricted paths come first.
 fn closures(mut surplus: Vec<Rule>, room: usize) -> Vec<Rule> {
     surplus.sort_by_key(|rule| {
-        let is_restricted = ["access", "ask", "networks"].iter().any(|key| rule.policies.contains_key(*key));
+        let is_restricted = RESTRICTIONS.iter().any(|key| rule.policies.contains_key(*key));
         !is_restricted && !matches!(rule.action, Action::Close(_))
     });
     let mut closed = Vec::<Rule>::new();

@@ -16,6 +16,7 @@ mod cors;
 mod differences;
 mod expressions;
 mod guests;
+mod modsecurity;
 mod paths;
 mod policies;
 mod redirect;

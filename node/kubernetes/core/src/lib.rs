@@ -59,5 +59,5 @@ pub use resources::{BackendError, Port, Resources};
 pub use salvage::Salvage;
 pub use settings::{Addresses, CONTROLLER_NAME, PLAN_LABEL, REGIONS_ANNOTATION, Settings};
 pub use status::Statuses;
-pub use tenant::{Certificate, Tenant, is_written_by};
+pub use tenant::{Certificate, Tenant, is_reproducible, is_written_by};
 pub use translation::{Translation, translate, translate_after};

@@ -57,4 +57,5 @@ impl<'p> Way<'p> {
 
 /// The annotation of an Ingress or route that lists the restrictions which it is meant to lack.
 pub(crate) const LIFTS_ANNOTATION: &str = "graticule.example/lifts";
-const RESTRICTIONS: [&str; 3] = ["access", "ask", "networks"];
+/// The policies of a rule that keep clients out.
+pub(crate) const RESTRICTIONS: [&str; 4] = ["access", "ask", "networks", "waf"];

@@ -246,6 +246,12 @@ pub fn is_written_by(controller_name: &str, document: &Table) -> bool {
     document.get("metadata").is_some_and(|metadata| metadata[CONTROLLER_KEY] == controller_name)
 }
 
+/// Returns whether a controller with this name would publish a document again if the fleet lost it.
+pub fn is_reproducible(controller_name: &str, document: &Table) -> bool {
+    is_written_by(controller_name, document)
+        && document.get("suspended").is_none_or(|suspended| suspended == false)
+}
+
 /// Returns the pool of a TLS service that refuses all connections. It cannot respond, and so needs one.
 pub(crate) fn closing_pool(source: &Source) -> Pool {
     Pool { backend: format!("kubernetes:{}/none", source.name.namespace), settings: Table::new() }
@@ -269,7 +275,7 @@ impl Rule {
     /// served without it.
     fn protects(&self, other: &Self) -> bool {
         let restricts = !matches!(self.action, Action::Forward(_)) && self.condition.scheme.is_none()
-            || ["access", "ask", "networks"].into_iter().any(|key| self.policies.contains_key(key));
+            || lifts::RESTRICTIONS.into_iter().any(|key| self.policies.contains_key(key));
         restricts
             && self.source.kind == Kind::Ingress
             && self.condition.has_regex()

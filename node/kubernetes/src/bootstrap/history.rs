@@ -1,31 +1,33 @@
 //! Begins the history of the first cluster, and publishes what the values change later.
 
+use std::net::SocketAddr;
+
 use anyhow::{Context, bail};
+use graticule_node_api::history::History;
 use toml::Table;
 
 use super::documents::{self, FLEET};
 use super::invitation;
 use super::keys::{ADMIN_CERTIFICATE, OPERATOR, SIGNING_KEY};
+use super::port_forward::PortForward;
 use super::program::Program;
+use super::record::Record;
 use super::sealing::ROOT_KEY;
 use super::settings::{InvalidSettings, Settings};
 use super::store::Store;
 
 /// The admin APIs of this cluster's nodes.
-struct Fleet<'a> {
+pub(super) struct Fleet<'a> {
     settings: &'a Settings,
     store: &'a Store,
     program: &'a Program,
-    token: &'a str,
+    token: String,
 }
 
 pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Program) -> anyhow::Result<()> {
     let pods = settings.cluster.pods();
     let Some(first) = pods.first() else { return Ok(()) };
-    let tls = store.secret(&settings.admin_tls_secret()).await?;
-    program.write(ADMIN_CERTIFICATE, tls.required(ADMIN_CERTIFICATE)?)?;
-    let tokens = store.secret(&settings.tokens_secret()).await?;
-    let fleet = Fleet { settings, store, program, token: tokens.required(OPERATOR)?.trim() };
+    let fleet = Fleet::new(settings, store, program).await?;
     let pod = if let Some(found) = fleet.find_history(&pods).await? {
         found
     } else if settings.await_restore {
@@ -35,16 +37,28 @@ pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Prog
         fleet.begin(first).await?;
         first.as_str()
     };
-    fleet.update(pod).await
+    fleet.update(pod).await?;
+    fleet.record(pod).await
 }
 
-impl Fleet<'_> {
+impl<'a> Fleet<'a> {
+    pub(super) async fn new(
+        settings: &'a Settings,
+        store: &'a Store,
+        program: &'a Program,
+    ) -> anyhow::Result<Self> {
+        let tls = store.secret(&settings.admin_tls_secret()).await?;
+        program.write(ADMIN_CERTIFICATE, tls.required(ADMIN_CERTIFICATE)?)?;
+        let tokens = store.secret(&settings.tokens_secret()).await?;
+        Ok(Self { settings, store, program, token: tokens.required(OPERATOR)?.trim().to_owned() })
+    }
+
     /// Returns a pod that has the history. `None` means that every pod has answered that it has none.
     async fn find_history<'p>(&self, pods: &'p [String]) -> anyhow::Result<Option<&'p str>> {
         let mut without_history = Ok(None);
         for pod in pods {
-            match self.voters(pod).await {
-                Ok(voters) if voters.is_empty() => {}
+            match self.history(pod).await {
+                Ok(history) if history.index == 0 => {}
                 Ok(_) => return Ok(Some(pod.as_str())),
                 Err(error) => without_history = Err(error.context(format!("waiting for {pod}"))),
             }
@@ -52,25 +66,39 @@ impl Fleet<'_> {
         without_history
     }
 
-    async fn voters(&self, pod: &str) -> anyhow::Result<Vec<String>> {
-        let listed = self.call(pod, &["voter", "list", "--json"]).await?;
-        serde_json::from_str(&listed).context("unexpected list of voters")
+    pub(super) async fn history(&self, pod: &str) -> anyhow::Result<History> {
+        let shown = self.call(pod, &["history", "show", "--json"]).await?;
+        serde_json::from_str(&shown).context("unexpected state of the history")
     }
 
     /// Begins the history with the documents that the nodes use, which may be those of an installation without the
-    /// controller.
-    async fn begin(&self, pod: &str) -> anyhow::Result<()> {
+    /// controller. In place of a lost one, it gets the recorded documents, and none of the tenants that were imported.
+    pub(super) async fn begin(&self, pod: &str) -> anyhow::Result<()> {
+        let record = Record::read(self.settings, self.store).await?;
         self.program.create_directory("first/tenants")?;
         for (directory, name) in &self.settings.config_maps {
-            for (file, text) in self.store.config_map(name).await? {
-                self.program.write(&format!("first/{directory}/{file}"), &text)?;
+            if record.is_none() || directory != "tenants" {
+                for (file, text) in self.store.config_map(name).await? {
+                    self.program.write(&format!("first/{directory}/{file}"), &text)?;
+                }
             }
         }
+        for (path, text) in record.iter().flat_map(|record| &record.documents) {
+            self.program.write(&format!("first/{path}"), text)?;
+        }
         self.edit("first").await?;
-        self.write_root_key(FLEET).await?;
-        self.call(pod, &["history", "init", "first", "--key", ROOT_KEY, "--note", NOTE]).await?;
+        self.sign(pod, "beginning the history", &["history", "init", "first", "--note", NOTE]).await?;
         tracing::info!("began the history");
         Ok(())
+    }
+
+    /// Saves what a repair needs to know about the history after it is lost.
+    pub(super) async fn record(&self, pod: &str) -> anyhow::Result<()> {
+        self.call(pod, &["history", "export", "recorded"]).await?;
+        let status = self.call(pod, &["status", "--json"]).await?;
+        let claims = self.store.claims(&self.settings.cluster).await?.into_values().collect();
+        let record = Record::new(self.settings, self.program, "recorded", &status, claims)?;
+        record.save(self.settings, self.store).await
     }
 
     async fn update(&self, pod: &str) -> anyhow::Result<()> {
@@ -80,10 +108,9 @@ impl Fleet<'_> {
             return Ok(());
         }
         let names = changed.join(", ").replace("published/", "");
-        self.write_root_key(&names).await?;
-        let mut command = vec!["apply", "--key", ROOT_KEY, "--note", NOTE];
+        let mut command = vec!["apply", "--note", NOTE];
         command.extend(changed.iter().map(String::as_str));
-        self.call(pod, &command).await?;
+        self.sign(pod, &format!("changing {names}"), &command).await?;
         tracing::info!(documents = names, "published");
         Ok(())
     }
@@ -124,23 +151,27 @@ impl Fleet<'_> {
         Ok(changed)
     }
 
-    async fn write_root_key(&self, documents: &str) -> anyhow::Result<()> {
+    /// Runs a command with the root key.
+    pub(super) async fn sign(&self, pod: &str, purpose: &str, arguments: &[&str]) -> anyhow::Result<()> {
         let authority = self.store.authority(&self.settings.authority_secret()).await?;
         let Some(key) = authority.text(ROOT_KEY) else {
             bail!(InvalidSettings(format!(
-                "the values change {documents}, which needs the root key; put {ROOT_KEY} into the Secret {} for this upgrade",
+                "{purpose} needs the root key; put {ROOT_KEY} into the Secret {} until that is done",
                 authority.name()
             )));
         };
-        self.program.write(ROOT_KEY, key)
+        self.program.write(ROOT_KEY, key)?;
+        self.call(pod, &[arguments, &["--key", ROOT_KEY]].concat()).await.map(drop)
     }
 
     async fn call(&self, pod: &str, arguments: &[&str]) -> anyhow::Result<String> {
-        let address = format!("https://{pod}.{}:{}", self.settings.pod_domain(), self.settings.admin_port);
+        let target = SocketAddr::new(self.store.pod_address(pod).await?, self.settings.admin_port);
+        let forward = PortForward::open(target).await.context("cannot listen on loopback")?;
+        let address = format!("https://{}", forward.address);
         let variables = [
             ("GRATICULE_ADMIN", address.as_str()),
             ("GRATICULE_ADMIN_CA", ADMIN_CERTIFICATE),
-            ("GRATICULE_TOKEN", self.token),
+            ("GRATICULE_TOKEN", self.token.as_str()),
         ];
         self.program.run_with(arguments, &variables).await
     }

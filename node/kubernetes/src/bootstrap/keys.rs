@@ -64,10 +64,10 @@ pub(super) async fn create_own(settings: &Settings, store: &Store, program: &Pro
             )
             .await?;
     }
-    Ok(())
+    hand_to_controller(settings, store).await
 }
 
-pub(super) async fn hand_to_controller(settings: &Settings, store: &Store) -> anyhow::Result<()> {
+async fn hand_to_controller(settings: &Settings, store: &Store) -> anyhow::Result<()> {
     let tokens = store.secret(&settings.tokens_secret()).await?;
     let tls = store.secret(&settings.admin_tls_secret()).await?;
     let mut secret = store.secret(&settings.controller_secret()).await?;

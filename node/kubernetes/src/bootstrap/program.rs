@@ -3,6 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -68,6 +69,20 @@ impl Program {
 
     pub(super) fn exists(&self, path: &str) -> bool {
         self.directory.path().join(path).exists()
+    }
+
+    /// Returns the paths of the documents in `folder` of `directory`, relative to `directory`. The folder may be missing.
+    pub(super) fn documents(&self, directory: &str, folder: &str) -> anyhow::Result<Vec<String>> {
+        self.create_directory(&format!("{directory}/{folder}"))?;
+        let mut paths = Vec::new();
+        for entry in fs::read_dir(self.directory.path().join(directory).join(folder))? {
+            let name = PathBuf::from(entry?.file_name());
+            if name.extension().is_some_and(|extension| extension == "toml") {
+                paths.push(format!("{folder}/{}", name.display()));
+            }
+        }
+        paths.sort();
+        Ok(paths)
     }
 
     pub(super) fn read(&self, path: &str) -> anyhow::Result<String> {

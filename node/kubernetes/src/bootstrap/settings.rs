@@ -29,6 +29,11 @@ pub(super) struct Settings {
     /// Whether the operator is going to restore a snapshot, so that the Job must not begin a history.
     #[serde(default)]
     pub(super) await_restore: bool,
+    /// Whether the nodes save the history in an archive.
+    #[serde(default)]
+    pub(super) has_archive: bool,
+    #[serde(default)]
+    pub(super) controller_name: String,
 }
 
 /// One release of the chart.
@@ -73,6 +78,11 @@ impl Settings {
         self.secret("controller")
     }
 
+    /// What the Job last knew about the history. No pod mounts it.
+    pub(super) fn record_secret(&self) -> String {
+        self.secret("history")
+    }
+
     pub(super) fn invitation_secret(&self, invited: &Cluster) -> String {
         self.secret(&format!("invitation-{}", invited.region))
     }
@@ -95,6 +105,11 @@ impl Cluster {
     /// Returns the pods that get a certificate, including some that `kubectl scale` may add later.
     pub(super) fn certified_pods(&self) -> Vec<String> {
         self.first_pods(self.replicas.max(CERTIFIED_PODS_MIN))
+    }
+
+    /// Returns whether a node is one of its pods, at any number of replicas.
+    pub(super) fn has_pod(&self, node: &str) -> bool {
+        node.rsplit_once('-').is_some_and(|(name, number)| name == self.name && number.parse::<u32>().is_ok())
     }
 
     /// Returns the name of its controller's signer in `fleet.toml`.

@@ -1,20 +1,24 @@
-//! Reads and extends the Secrets and `ConfigMaps` of the release's namespace.
+//! Reads and extends the Secrets and `ConfigMaps` of the release's namespace, looks at its pods and volumes, and writes Events.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use anyhow::{Context, bail};
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
-use kube::api::{ObjectMeta, PostParams};
-use kube::{Api, Client};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, ServiceAccount};
+use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::{Api, Client, Resource};
 
 use super::sealing::{PRIVATE_FILES, SealingKey};
-use super::settings::InvalidSettings;
+use super::settings::{Cluster, InvalidSettings};
+use crate::writes::send_warning;
 
 pub(super) struct Store {
     secrets: Api<Secret>,
     config_maps: Api<ConfigMap>,
     accounts: Api<ServiceAccount>,
+    client: Client,
 }
 
 /// A Secret as it was read. It has no `Debug`, and no files if it does not exist.
@@ -33,7 +37,8 @@ impl Store {
         Self {
             secrets: Api::default_namespaced(client.clone()),
             config_maps: Api::default_namespaced(client.clone()),
-            accounts: Api::default_namespaced(client),
+            accounts: Api::default_namespaced(client.clone()),
+            client,
         }
     }
 
@@ -129,6 +134,33 @@ impl Store {
         let created = self.config_maps.create(&PostParams::default(), &config_map).await;
         created.with_context(|| format!("cannot create the ConfigMap {name}"))?;
         Ok(())
+    }
+
+    pub(super) async fn pod_address(&self, name: &str) -> anyhow::Result<IpAddr> {
+        let pod = Api::<Pod>::default_namespaced(self.client.clone()).get(name).await;
+        let status = pod.with_context(|| format!("cannot read the pod {name}"))?.status;
+        status
+            .and_then(|status| status.pod_ip?.parse().ok())
+            .with_context(|| format!("the pod {name} has no address yet"))
+    }
+
+    /// Returns the uid of each data volume's claim by the name of its pod, which may have been scaled away.
+    pub(super) async fn claims(&self, cluster: &Cluster) -> anyhow::Result<BTreeMap<String, String>> {
+        let api = Api::<PersistentVolumeClaim>::default_namespaced(self.client.clone());
+        let claims = api.list(&ListParams::default()).await.context("cannot list the claims of volumes")?;
+        let of_pod = |claim: PersistentVolumeClaim| {
+            Some((claim.metadata.name?.strip_prefix("data-")?.to_owned(), claim.metadata.uid?))
+        };
+        Ok(claims.into_iter().filter_map(of_pod).filter(|(pod, _)| cluster.has_pod(pod)).collect())
+    }
+
+    /// Writes an Event about the `StatefulSet` with this name.
+    pub(super) async fn announce(&self, name: &str, reason: &str, message: &str) -> anyhow::Result<()> {
+        let nodes = Api::<StatefulSet>::default_namespaced(self.client.clone()).get(name).await;
+        let nodes = nodes.with_context(|| format!("cannot read the StatefulSet {name}"))?;
+        send_warning(&self.client, nodes.object_ref(&()), reason, message)
+            .await
+            .context("cannot write an Event")
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::admin::AdminError;
 use crate::health::Health;
-use crate::publish::{Earlier, Publication, Publisher};
+use crate::publish::{Earlier, Listing, Publication, Publisher};
 use crate::queue::Queue;
 
 pub(super) struct Tenants<'a> {
@@ -34,7 +34,7 @@ pub(super) struct Tenants<'a> {
 }
 
 enum Ended {
-    List(Result<BTreeMap<String, u64>, AdminError>),
+    List(Result<Listing, AdminError>),
     Publication(Arc<Tenant>, Result<Publication, AdminError>),
     Removal(String, Result<(), AdminError>),
 }
@@ -140,15 +140,16 @@ impl<'a> Tenants<'a> {
     }
 
     /// Queues the tenants that no resource asks for, and those that somebody else has changed or removed.
-    fn end_list(&mut self, result: Result<BTreeMap<String, u64>, AdminError>, translation: &Translation) {
+    fn end_list(&mut self, result: Result<Listing, AdminError>, translation: &Translation) {
         self.list_due = Some(Instant::now() + LIST_PAUSE);
-        let versions = match result {
-            Ok(versions) => versions,
+        let Listing { versions, others } = match result {
+            Ok(listing) => listing,
             Err(error) => {
                 self.health.admin_failures.increment();
                 return tracing::warn!(%error, "cannot list tenants");
             }
         };
+        self.health.other_tenants.set(others);
         for id in versions.keys().filter(|id| !translation.tenants.contains_key(*id)) {
             self.rechecks.push(id.clone());
         }

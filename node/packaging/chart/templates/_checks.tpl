@@ -34,6 +34,9 @@
     {{- fail (printf "settings.ingress: neither the Service nor the kubelet can reach %s; listen on 0.0.0.0 or [::]" .) -}}
   {{- end -}}
 {{- end -}}
+{{- if and .Values.hostNetwork (.Values.hostPort).enabled -}}
+  {{- fail "hostNetwork and hostPort exclude each other; with hostNetwork, set ports.http=80 and ports.https=443" -}}
+{{- end -}}
 {{- if and .Values.defaultTlsSecret (not (has .Values.defaultTlsSecret (.Values.tlsSecrets | default list))) -}}
   {{- fail "defaultTlsSecret must be one of tlsSecrets; add it there" -}}
 {{- end -}}

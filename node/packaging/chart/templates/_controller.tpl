@@ -1,4 +1,4 @@
-{{/* Takes the root and `controller`, `bootstrap` or `check`. Their pods have another name, so that no Service of the nodes selects them. */}}
+{{/* Takes the root and `controller`, `bootstrap`, `repair` or `check`. Their pods have another name, so that no Service of the nodes selects them. */}}
 {{- define "graticule.componentSelector" -}}
 app.kubernetes.io/name: graticule-{{ .component }}
 app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
@@ -101,6 +101,8 @@ subjects:
   "fleet" $controller.fleet
   "invitation" (ternary nil $controller.invitation (empty $controller.invitation))
   "invited" $invited
+  "hasArchive" (not (empty (include "graticule.config" . | fromJson).archive))
+  "controllerName" $controller.controllerName
 -}}
 {{- if $controller.awaitRestore }}{{ $_ := set $settings "awaitRestore" true }}{{ end -}}
 {{- toJson $settings -}}

@@ -42,7 +42,14 @@ terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
-  capabilities: { drop: [ALL] }
+  capabilities: { drop: [ALL]{{ if .hasLowPort }}, add: [NET_BIND_SERVICE]{{ end }} }
+{{- end -}}
+
+{{/* Empty unless the nodes listen on a port below 1024. */}}
+{{- define "graticule.hasLowPort" -}}
+{{- $ports := include "graticule.listeners" . | fromJsonArray -}}
+{{- range include "graticule.namedListeners" . | fromJsonArray }}{{ $ports = concat $ports .ports }}{{ end -}}
+{{- range $ports }}{{ if lt (int .port) 1024 }}true{{ end }}{{ end -}}
 {{- end -}}
 
 {{/* Takes ADDRESS:PORT. */}}

@@ -2,7 +2,7 @@
 {{- $name := include "graticule.name" . }}
 {{- $component := dict "root" . "component" "bootstrap" }}
 {{- $secrets := list .Values.mesh.secret }}
-{{- range list "authority" "tokens" "keys" "admin-tls" "controller" }}{{ $secrets = append $secrets (printf "%s-%s" $name .) }}{{ end }}
+{{- range list "authority" "tokens" "keys" "admin-tls" "controller" "history" }}{{ $secrets = append $secrets (printf "%s-%s" $name .) }}{{ end }}
 {{- range $region, $_ := .Values.controller.invite }}{{ $secrets = append $secrets (printf "%s-invitation-%s" $name $region) }}{{ end }}
 {{- with .Values.controller.invitation }}{{ $secrets = append $secrets . }}{{ end }}
 {{- $configMaps := append (values (.Values.documents.directories | default dict) | sortAlpha) (.Values.documents.configMap | default $name) }}
@@ -11,8 +11,12 @@
   (dict "apiGroups" (list "") "resources" (list "serviceaccounts") "resourceNames" (list (print $name "-authority")) "verbs" (list "get"))
   (dict "apiGroups" (list "") "resources" (list "secrets") "resourceNames" $secrets "verbs" (list "get" "update"))
   (dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" $configMaps "verbs" (list "get"))
+  (dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "get"))
+  (dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "list"))
+  (dict "apiGroups" (list "") "resources" (list "events") "verbs" (list "create"))
+  (dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list $name) "verbs" (list "get"))
 }}
-{{- $pod := include "graticule.bootstrapPod" . }}
+{{- $pod := include "graticule.bootstrapPod" $component }}
 {{ include "graticule.componentAccount" (merge (dict "rules" $rules) $component) }}
 ---
 # No hook, because it runs beside the nodes: they need its Secrets, and it needs their admin API.
@@ -26,10 +30,36 @@ metadata:
 spec:
   backoffLimit: 3
   template: {{- $pod | nindent 4 }}
+{{- if not .Values.controller.invitation }}
+{{- $repair := dict "root" . "component" "repair" "account" "bootstrap" }}
+---
+# Records what a repair needs while there is a history, and repairs the loss of volumes. The controller starts it at once then.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  # A longer name would not be valid.
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "graticule.componentLabels" $repair | nindent 4 }}
+spec:
+  schedule: "@hourly"
+  concurrencyPolicy: Forbid
+  # All Jobs of an hour have one name, so a finished one must not stay. It reports with Events.
+  successfulJobsHistoryLimit: 0
+  failedJobsHistoryLimit: 0
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      activeDeadlineSeconds: 600
+      template: {{- include "graticule.bootstrapPod" $repair | nindent 8 }}
+{{- end }}
 {{- end }}
 
+{{- /* Takes what "graticule.componentPod" does. */}}
 {{- define "graticule.bootstrapPod" -}}
-{{ include "graticule.componentPod" (dict "root" . "component" "bootstrap") }}
+{{- $isRepair := eq .component "repair" -}}
+{{ include "graticule.componentPod" . }}
+{{- with .root }}
   restartPolicy: Never
   containers:
     - name: bootstrap
@@ -37,6 +67,9 @@ spec:
       command: [graticule-controller]
       args:
         - bootstrap
+        {{- if $isRepair }}
+        - --repair
+        {{- end }}
         {{- /* Kubernetes would expand dollar signs. */}}
         - {{ print "--settings=" (include "graticule.bootstrapSettings" . | replace "$" "\\u0024") | quote }}
       {{- include "graticule.containerSecurity" . | nindent 6 }}
@@ -45,4 +78,5 @@ spec:
         - { name: tmp, mountPath: /tmp }
   volumes:
     - { name: tmp, emptyDir: { medium: Memory } }
+{{- end }}
 {{- end -}}

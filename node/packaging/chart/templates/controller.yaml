@@ -6,6 +6,7 @@
 {{- $rules := list
   (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases") "verbs" (list "create"))
   (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases") "resourceNames" (list (print $name "-controller")) "verbs" (list "get" "patch" "update"))
+  (dict "apiGroups" (list "batch") "resources" (list "cronjobs/status") "resourceNames" (list $name) "verbs" (list "patch"))
 }}
 {{ include "graticule.componentAccount" (merge (dict "rules" $rules) $component) }}
 ---
@@ -83,7 +84,7 @@ spec:
           volumeMounts:
             - { name: access, mountPath: /etc/graticule/controller, readOnly: true }
       volumes:
-        # The Job creates it when the history has begun.
+        # The Job creates it.
         - { name: access, secret: { secretName: {{ $name }}-controller, defaultMode: 0440 } }
 {{- range $class, $listener := include "graticule.classes" . | fromJson }}
 {{- if $controller.ingressClass }}
@@ -130,6 +131,8 @@ args:
   {{- range $flags }}
   - {{ . }}
   {{- end }}
+  {{- /* Unlike those of the pods, this name is right even while the cluster's DNS has cached an earlier answer. */}}
+  - --admin=https://{{ $name }}-admin.{{ .Release.Namespace }}.svc:{{ include "graticule.adminPort" . }}
   {{- range until (int (max 1 (min 3 (include "graticule.replicas" .)))) }}
   - --admin=https://{{ $name }}-{{ . }}.{{ $name }}-mesh.{{ $root.Release.Namespace }}.svc:{{ include "graticule.adminPort" $root }}
   {{- end }}
@@ -141,6 +144,9 @@ args:
   - --http-port={{ .Values.service.httpPort }}
   - --https-port={{ .Values.service.httpsPort }}
   - --lease={{ $name }}-controller
+  {{- if not $controller.invitation }}
+  - --repair-job={{ $name }}
+  {{- end }}
   - --identity=$(POD_NAME)
   - --listen={{ ternary "[::]" "0.0.0.0" .Values.ipv6 }}:9902
   {{- range $controller.publishAddresses }}

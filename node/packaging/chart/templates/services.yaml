@@ -66,6 +66,25 @@ spec:
   selector: {{- include "graticule.selector" . | nindent 4 }}
   ports:
     - { name: mesh, port: {{ include "graticule.port" (include "graticule.config" . | fromJson).mesh.listen }}, protocol: UDP }
+{{- with (.Values.mesh.seedService).type | default (ternary "" "NodePort" (empty (.Values.controller).invite)) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "graticule.name" $ }}-seed
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "graticule.labels" $ | nindent 4 }}
+  {{- with ($.Values.mesh.seedService).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ . }}
+  # A pod with a new volume gets its routes from the clusters that dial it.
+  publishNotReadyAddresses: true
+  selector: {{- include "graticule.selector" $ | nindent 4 }}
+  ports:
+    - { name: mesh, port: {{ include "graticule.port" (include "graticule.config" $ | fromJson).mesh.listen }}, protocol: UDP }
+{{- end }}
 {{- if include "graticule.adminPort" . }}
 ---
 apiVersion: v1

@@ -2,6 +2,8 @@
 {{- $meshPort := include "graticule.port" $config.mesh.listen -}}
 {{- $hasController := include "graticule.hasController" . -}}
 {{- $hasFiles := include "graticule.hasFiles" . -}}
+{{- $hasLowPort := include "graticule.hasLowPort" . -}}
+{{- $program := ternary "graticule" "graticule-entrypoint" (empty $hasLowPort) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -13,6 +15,8 @@ spec:
   replicas: {{ include "graticule.replicas" . }}
   # Voters of a history need each other to start. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # A load balancer notices a new pod as slowly as the end of the next one, and not at the same moment.
+  minReadySeconds: {{ div (include "graticule.seconds" $config.drain.delay) 3 }}
   selector:
     matchLabels: {{- include "graticule.selector" . | nindent 6 }}
   template:
@@ -63,7 +67,17 @@ spec:
               read -r controller </etc/graticule/keys/controller.sha256 || [ -n "$controller" ]
               read -r root </etc/graticule/keys/root || [ -n "$root" ]
               sed "s/0\{63\}1/$operator/; s/0\{63\}2/$controller/" /etc/graticule/config/node.toml >/run/graticule/node.toml
-              exec graticule "$@"{{ if not ($config.history).root }} "--set=history.root=$root"{{ end }}
+              {{- if $hasFiles }}
+              if [ -e /etc/graticule/keys/history ]; then
+                # The history has replaced the tenants of the ConfigMap, so a pod with a new volume must not serve those.
+                mkdir -p /run/graticule/documents/tenants
+                for file in /etc/graticule/documents/*; do [ "${file##*/}" = tenants ] || cp -RLf "$file" /run/graticule/documents; done
+                set -- "$@" --set=documents=/run/graticule/documents
+              fi
+              {{- end }}
+              # The cluster's DNS learns of a pod a moment after its start, and would cache the absence of all seeds for 30 s.
+              [ -e {{ print $config.data "/generation" | quote }} ] || sleep 2
+              exec {{ $program }} "$@"{{ if not ($config.history).root }} "--set=history.root=$root"{{ end }}
             - graticule
           {{- end }}
           args:
@@ -87,7 +101,8 @@ spec:
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             {{- range include "graticule.listeners" . | fromJsonArray }}
-            - { name: {{ .name }}, containerPort: {{ .port }}{{ with .protocol }}, protocol: {{ . }}{{ end }} }
+            - { name: {{ .name }}, containerPort: {{ .port }}{{ with .protocol }}, protocol: {{ . }}{{ end }}
+              {{- if ($.Values.hostPort).enabled }}, hostPort: {{ int .servicePort }}{{ end }} }
             {{- end }}
             {{- range include "graticule.namedListeners" . | fromJsonArray }}
             {{- range .ports }}
@@ -105,17 +120,18 @@ spec:
           # A new node copies the history before it listens.
           startupProbe:
             tcpSocket: { port: http }
-            periodSeconds: 2
-            failureThreshold: 150
+            periodSeconds: 1
+            failureThreshold: 300
           readinessProbe:
+            # kube-proxy drops the connections for a deleted pod once that fails this probe, but the load balancer still sends some.
             # An update waits for each pod to be ready, which a cordoned one would never be.
-            httpGet: { path: {{ print $config.ingress.ready_path (ternary "" "?exclude=cordoned" (not (empty .Values.unreadyWhileCordoned))) | quote }}, port: http }
+            httpGet: { path: {{ print $config.ingress.ready_path "?" (ternary "" "exclude=cordoned&" (not (empty .Values.unreadyWhileCordoned))) "exclude=terminating" | quote }}, port: http }
             periodSeconds: 2
             timeoutSeconds: 2
           livenessProbe:
             tcpSocket: { port: http }
             timeoutSeconds: 5
-          {{- include "graticule.containerSecurity" . | nindent 10 }}
+          {{- include "graticule.containerSecurity" (dict "hasLowPort" $hasLowPort) | nindent 10 }}
           resources: {{- include "graticule.resources" . | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: {{ quote $config.data }} }
@@ -148,7 +164,7 @@ spec:
         {{- if $hasController }}
         - { name: keys, secret: { secretName: {{ include "graticule.name" . }}-keys, defaultMode: 0440 } }
         - { name: admin-tls, secret: { secretName: {{ include "graticule.name" . }}-admin-tls, defaultMode: 0440 } }
-        - { name: run, emptyDir: { medium: Memory, sizeLimit: 2Mi } }
+        - { name: run, emptyDir: { medium: Memory, sizeLimit: 16Mi } }
         {{- end }}
         {{- if $hasFiles }}
         - { name: documents, configMap: { name: {{ quote .Values.documents.configMap }} } }

@@ -89,7 +89,7 @@ impl ConnectionHandler for Gateway {
     fn sheds_connection(&self, cordoned_since: &mut Option<Moment>) -> bool {
         /// Gives load balancers time to react, and spares clients that come back a handshake for every request.
         const GRACE: Duration = Duration::from_secs(5);
-        if !self.snapshot().is_cordoned_here() {
+        if !self.snapshot().is_cordoned_here() && !self.shared.drain.is_draining() {
             return false;
         }
         let now = self.world.clock.now();

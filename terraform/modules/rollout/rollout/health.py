@@ -7,8 +7,9 @@ from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 from commands import RolloutError, retry, run
+from history import BOOTSTRAP
 from inventory import Inventory
-from node import Node
+from node import AdminError, Node
 
 
 class Unusable(RolloutError):
@@ -68,7 +69,13 @@ class Health:
 
     def check(self) -> int:
         """Returns the generation of the node if it is ready, apart from a cordon, and can use all that is expected."""
-        self.node.get("/v1/ready?exclude=cordoned")
+        try:
+            self.node.get("/v1/ready?exclude=cordoned")
+        except AdminError as error:
+            # The rollout begins the history only after its first nodes have passed.
+            if '"tenants-missing"' not in error.body or not self.node.host.exists(BOOTSTRAP):
+                raise
+            self.node.get("/v1/ready?exclude=tenants-missing")
         if missing := self.expected - usable(self.node):
             raise Unusable(f"{self.node.name} cannot use {', '.join(sorted(missing))}", missing)
         return next(int(member["generation"]) for member in self.node.get("/v1/nodes") if member["this"])

@@ -160,6 +160,7 @@ mod tests {
             ("residency.client = [{ fallback = [['region:us-east']] }]", "residency.client.fallback"),
             ("consumers.a.subjects = ['{id}.example']", "consumers.a.subjects"),
             ("content = [{ lifts = ['unchecked'] }]", "content.lifts = [\"unchecked\"]"),
+            ("content = [{ waf = true }]", "content.waf"),
             ("budgets.a.local = true", "budgets.a.local"),
             ("budgets = { a.per = 'address', b.per = 'query:key' }", "budgets.b.per"),
             ("route = [{ path_prefix = '/a' }, { networks.later = [] }]", "route.networks.later"),

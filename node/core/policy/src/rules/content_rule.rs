@@ -42,8 +42,8 @@ pub(crate) struct AttestedRule(pub(crate) Option<u16>);
 impl GateRule {
     /// Returns whether it keeps clients out.
     pub fn restricts(&self) -> bool {
-        let GateRoute { access, networks, ask, .. } = &self.tables;
-        access.is_some() || !networks.is_empty() || ask.is_some() || self.refusal().is_some()
+        let GateRoute { access, networks, ask, waf, .. } = &self.tables;
+        access.is_some() || !networks.is_empty() || ask.is_some() || waf.is_some() || self.refusal().is_some()
     }
 
     /// Returns whether backends may get another URL than the client has requested.

@@ -210,13 +210,14 @@ impl Waf {
 }
 
 impl Gate {
-    /// Returns the firewall of a request. A path that resembles those of other routes gets the strictest combination.
+    /// Returns the firewall of a request. Those of its routes, its rule and the similar ones add up to the strictest.
     #[inline]
     pub fn waf<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<Cow<'g, Waf>> {
-        if routes.similar.is_empty() {
+        if routes.similar.is_empty() && self.rules.is_empty() {
             return self.route(routes.exact).waf.as_ref().map(|written| Cow::Borrowed(&written.table));
         }
-        let tables = self.firewalls(routes).map(|written| Cow::Borrowed(&written.table));
+        let all = self.firewalls(routes).chain(self.rule_firewalls(routes));
+        let tables = all.map(|written| Cow::Borrowed(&written.table));
         tables.reduce(|all, next| Cow::Owned(all.strictest(&next)))
     }
 
@@ -229,12 +230,13 @@ impl Gate {
             || !routes.similar.is_empty()
                 && (self.ask(routes).is_some() || self.firewalls(routes).next().is_some())
             || self.rule_ask(routes).is_some()
+            || !self.rules.is_empty() && self.rule_firewalls(routes).next().is_some()
             || self.validates(routes)
     }
 
-    /// Returns whether any route has a firewall.
+    /// Returns whether any route or rule has a firewall.
     pub fn has_waf(&self) -> bool {
-        self.all_routes().any(|route| route.waf.is_some())
+        self.all_tables().any(|route| route.waf.is_some())
     }
 
     /// Returns whether no request of the tenant is served without an engine.
@@ -244,6 +246,10 @@ impl Gate {
 
     fn firewalls<'g>(&'g self, routes: &'g MatchedRoutes) -> impl Iterator<Item = &'g Inherited<Waf>> {
         self.applying(routes, |depths| depths.waf).filter_map(|(_, route)| route.waf.as_ref())
+    }
+
+    fn rule_firewalls<'g>(&'g self, routes: &'g MatchedRoutes) -> impl Iterator<Item = &'g Inherited<Waf>> {
+        self.restricting_rules(routes).filter_map(|rule| rule.tables.waf.as_ref())
     }
 }
 

@@ -8,8 +8,8 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::annotations::{Annotations, items};
-use super::cors;
 use super::served::{Cluster, Served};
+use super::{cors, modsecurity};
 use crate::model::{Name, Table};
 
 /// What all rules of an Ingress have.
@@ -30,6 +30,7 @@ impl Policies {
         let mut policies = Self::default();
         let label = ingress.source.label();
         policies.set("networks", networks(annotations));
+        policies.set("waf", modsecurity::read(annotations));
         policies.set("cors", cors::read(annotations));
         let bytes =
             annotations.parsed("proxy-body-size", "a size such as `8m`", size).filter(|bytes| *bytes > 0);

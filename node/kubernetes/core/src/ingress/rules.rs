@@ -56,8 +56,7 @@ pub(super) fn translate<'r>(
     let app_root = redirect::app_root(&mut annotations);
     let is_passthrough = annotations.flag("ssl-passthrough") == Some(true);
     if is_passthrough
-        && let Some((name, _)) =
-            restrictions.iter().find(|(name, _)| ["auth-type", "auth-url"].contains(name))
+        && let Some((name, _)) = restrictions.iter().find(|(name, _)| NEEDS_CLEARTEXT.contains(name))
     {
         annotations.close(name, "nodes cannot read the requests of `ssl-passthrough`");
     }
@@ -465,3 +464,6 @@ const RULES_WITH_SNIPPET_MAX: usize = 4_096;
 /// A host has room for 64 expressions, and a path takes up to three.
 const PATHS_AS_EXPRESSIONS_MAX: usize = 20;
 const UNAVAILABLE: u16 = 503;
+/// The restrictions that nodes can apply only to requests that they can read.
+const NEEDS_CLEARTEXT: [&str; 4] =
+    ["auth-type", "auth-url", "enable-owasp-core-rules", "modsecurity-snippet"];

@@ -149,6 +149,48 @@ fn annotation_closes_paths_only_if_it_may_restrict_access() {
 }
 
 #[test]
+fn modsecurity_with_the_core_rule_set_becomes_the_firewall_of_its_own_paths() {
+    let include = "Include /etc/nginx/owasp-modsecurity-crs/nginx-modsecurity.conf";
+    let tuned = format!(
+        "{include}\n# Mine\nSecRuleEngine On\nSecRuleRemoveById 942100 \"941000-941999\"\nSecAuditLog /dev/stdout"
+    );
+    for (is_enabled, has_rules, snippet, expected) in [
+        ("true", "true", "", Some(json!({"mode": "detect"}))),
+        ("true", "true", "SecRuleEngine On", Some(json!({"mode": "block"}))),
+        (
+            "",
+            "true",
+            "secruleengine on\nSecRequestBodyAccess Off",
+            Some(json!({"mode": "block", "body": false})),
+        ),
+        ("true", "", &tuned, Some(json!({"mode": "block", "skip_rules": [942_100, "941000-941999"]}))),
+        ("true", "true", "SecRuleEngine Off", Some(Value::Null)),
+        ("false", "true", "SecRule ARGS \"x\" \"id:1,deny\"", Some(Value::Null)),
+        ("true", "true", "SecRuleEngine On\nSecRule ARGS \"x\" \"id:1,deny\"", None),
+        ("true", "true", "SecRuleRemoveById all", None),
+        ("true", "true", "Include /etc/nginx/own.conf", None),
+        ("true", "", "SecRuleEngine On", None),
+        ("yes", "true", "", None),
+    ] {
+        let annotations = [
+            ("enable-modsecurity", is_enabled),
+            ("enable-owasp-core-rules", has_rules),
+            ("modsecurity-snippet", snippet),
+        ];
+        let routing = translated(&[ingress("web", &annotations, &["/a"]), ingress("other", &[], &["/b"])]);
+        let firewall =
+            |rule: &Rule| (!rule.is_closed()).then(|| rule.policies.get("waf").cloned().unwrap_or_default());
+        assert_eq!(
+            routing.rules.iter().map(firewall).collect::<Vec<_>>(),
+            [Some(Value::Null), expected],
+            "{snippet}"
+        );
+    }
+    let unreadable = [("ssl-passthrough", "true"), ("enable-owasp-core-rules", "true")];
+    assert_eq!(described(&translated(&[ingress("web", &unreadable, &["/"])])), "/ 503");
+}
+
+#[test]
 fn restricted_path_that_cannot_be_translated_is_not_served_by_an_open_ingress() {
     let pattern = |annotations: &[(&str, &str)]| {
         described(&translated(&[

@@ -17,7 +17,7 @@ use crate::policy::{
 };
 use crate::regex::{Regex, RegexReader};
 use crate::rules::{
-    RequestLimits, access, ask, cors, headers, labels, lifts, networks, respond, url_rewrite,
+    RequestLimits, Waf, access, ask, cors, headers, labels, lifts, networks, respond, url_rewrite,
 };
 
 /// A content rule as written in the document.
@@ -143,7 +143,7 @@ fn check_unmatched_regex(table: &Table<'_>, condition: &ContentCondition) {
 fn restricts(table: &Table<'_>) -> bool {
     let status = table.entry("respond").and_then(|entry| entry.node.get("status"));
     status.is_some_and(|status| matches!(status.value, Value::Integer(Some(400..=499))))
-        || ["access", "ask", "networks"].into_iter().any(|key| table.entry(key).is_some())
+        || ["access", "ask", "networks", "waf"].into_iter().any(|key| table.entry(key).is_some())
 }
 
 /// Compiles `path_regex` for any letter case if the rule may keep clients out, because that covers similar paths.
@@ -154,7 +154,7 @@ fn caseless_regex(
 ) -> Option<Regex> {
     let regex = condition.path_regex.as_ref()?;
     let may_refuse = table.entry("respond").is_some_and(|entry| entry.node.get("redirect").is_none());
-    if !may_refuse && ["access", "ask", "networks"].into_iter().all(|key| table.entry(key).is_none()) {
+    if !may_refuse && ["access", "ask", "networks", "waf"].into_iter().all(|key| table.entry(key).is_none()) {
         return None;
     }
     let location = table.entry("path_regex")?.node.location;
@@ -516,6 +516,8 @@ keys! {
     key respond = table(respond::RespondKeys::KEYS);
     /// A new path prefix, or new parts of the URL.
     key rewrite = text().also(table(url_rewrite::RewriteKeys::KEYS));
+    /// The web application firewall.
+    key waf = table(Waf::KEYS).also(words([true])).optional().since(8);
 }
 
 keys! {

@@ -40,6 +40,26 @@ fn location(rule: &str, url: &str) -> String {
 }
 
 #[test]
+fn firewall_of_a_rule_covers_other_spellings_and_weakens_no_inherited_one() {
+    let firewall = |keys: &str, rule: &str, path: &str| {
+        let gate = with_rules(keys, &[&format!("path_prefix = '/a', {rule}"), "path_prefix = '/'"]);
+        let matched = gate.match_request(&request(path, &Headers::new()));
+        let found = gate.waf(&matched).map(|waf| (waf.blocks, waf.skip_rules.len()));
+        assert!(gate.has_waf() && gate.is_guarded(&matched) == found.is_some());
+        found
+    };
+    let tuned = "waf.skip_rules = [942100]";
+    assert_eq!(
+        ["/a/b", "/A", "/b"].map(|path| firewall("", tuned, path)),
+        [Some((true, 1)), Some((true, 1)), None]
+    );
+    for rule in [tuned, "waf.mode = 'detect'"] {
+        assert_eq!(firewall("waf = true", rule, "/a"), Some((true, 0)));
+    }
+    assert_rejected(&document("waf = true", &["path = '/a', waf = false"]), "cannot turn `waf` off");
+}
+
+#[test]
 fn all_matches_of_a_rule_must_apply() {
     let gate = with_rules(
         "",

@@ -361,6 +361,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("labels", "\"/part\"", "'/part'\nlabels.route = 'a'", &["rule for /part: labels added"]),
         Case("acme_challenge", "challenge/a\"", "challenge/a\"\nacme_challenge = true",
             &["~ rule for GET exactly /.well-known/acme-challenge/a: acme_challenge added"]),
+        Case("waf", "\"/part\"", "'/part'\nwaf = true", &["- rule for /part: waf added"]),
         Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",

@@ -72,7 +72,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     }
 }
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "access",
     "acme_challenge",
     "ask",
@@ -85,4 +85,5 @@ const KEYS: [&str; 12] = [
     "networks",
     "respond",
     "rewrite",
+    "waf",
 ];
