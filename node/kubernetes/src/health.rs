@@ -19,6 +19,8 @@ pub(crate) struct Health {
     pub(crate) tenants: Number,
     pub(crate) failing_tenants: Number,
     pub(crate) other_tenants: Number,
+    /// Changes with `fleet.toml` and the plans. It is no metric.
+    pub(crate) shared_version: Number,
     pub(crate) admin_failures: Number,
     pub(crate) status_writes: Number,
     pub(crate) status_failures: Number,

@@ -57,18 +57,21 @@ pub(crate) struct Listing {
     pub(crate) versions: BTreeMap<String, u64>,
     /// The number of those that it could not publish again.
     pub(crate) others: usize,
+    /// Changes with `fleet.toml` and the plans.
+    pub(crate) shared_version: u64,
 }
 
 impl Publisher<'_> {
     pub(crate) async fn list(self) -> Result<Listing, AdminError> {
         let mut listing = Listing::default();
-        self.for_each(|tenant| {
-            listing.others += usize::from(!is_reproducible(self.controller_name, &tenant.document));
-            if self.is_own(&tenant) {
-                listing.versions.insert(tenant.id, tenant.version);
-            }
-        })
-        .await?;
+        listing.shared_version = self
+            .for_each(|tenant| {
+                listing.others += usize::from(!is_reproducible(self.controller_name, &tenant.document));
+                if self.is_own(&tenant) {
+                    listing.versions.insert(tenant.id, tenant.version);
+                }
+            })
+            .await?;
         Ok(listing)
     }
 
@@ -96,16 +99,18 @@ impl Publisher<'_> {
             }
         })
         .await
+        .map(drop)
     }
 
-    async fn for_each(self, mut visit: impl FnMut(TenantResource)) -> Result<(), AdminError> {
+    /// Returns the `shared_version` of the last page.
+    async fn for_each(self, mut visit: impl FnMut(TenantResource)) -> Result<u64, AdminError> {
         let mut after = None;
         loop {
             let call = TenantCall::<TenantPage>::new(TenantRoute::ListTenants, &[]);
             let page = self.admin.call(&call.with(Parameter::After, after.as_deref())).await?;
             page.items.into_iter().for_each(&mut visit);
             if page.next <= after {
-                return Ok(());
+                return Ok(page.shared_version);
             }
             after = page.next;
         }

@@ -19,7 +19,7 @@ use crate::writes::now;
 pub(crate) async fn watch(environment: &Environment, name: &str) {
     let Environment { admin, client, health, .. } = environment;
     let jobs = Api::<CronJob>::default_namespaced(client.clone());
-    let mut told_of_others = false;
+    let mut recorded = (false, 0);
     let mut starts = 0;
     sleep(SETUP_TIME).await;
     loop {
@@ -27,15 +27,15 @@ pub(crate) async fn watch(environment: &Environment, name: &str) {
         if health.leading.get() == 0 {
             continue;
         }
-        // The Job must learn of such tenants while the history still exists.
-        let has_other_tenants = health.other_tenants.get() > 0;
-        if !admin.suspects_lost_volumes().await && has_other_tenants == told_of_others {
+        // The Job must learn of other tenants and of new rules while the history still exists.
+        let current = (health.other_tenants.get() > 0, health.shared_version.get());
+        if !admin.suspects_lost_volumes().await && current == recorded {
             starts = 0;
             continue;
         }
         let missed = Patch::Merge(json!({"status": {"lastScheduleTime": Time(now() - MISSED_TIME)}}));
         match jobs.patch_status(name, &PatchParams::default(), &missed).await {
-            Ok(_) => told_of_others = has_other_tenants,
+            Ok(_) => recorded = current,
             Err(error) => tracing::warn!(name, %error, "cannot start the repair Job"),
         }
         sleep(BACKOFF.delay(starts)).await;

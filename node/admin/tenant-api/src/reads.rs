@@ -7,7 +7,7 @@ use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, ResolvedKey, ResolvedTenant, TenantPage,
 };
 use graticule_node_base::utc::rfc_3339;
-use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions, KeptText};
+use graticule_node_consensus::history::{Catalogue, DocumentKind, DocumentPath, DocumentVersions, KeptText};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_editing::{self as editing, METADATA, Object, Target, entity_tag};
 use graticule_node_policy::policy::{PlanName, TenantId};
@@ -67,7 +67,7 @@ pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, R
         } else {
             Box::new(catalogue.versions_after(&start))
         };
-    let mut page = TenantPage { items: Vec::new(), next: None };
+    let mut page = TenantPage { items: Vec::new(), next: None, shared_version: shared_version(catalogue) };
     let mut bytes = 0;
     let mut last = None;
     for versions in candidates {
@@ -101,6 +101,18 @@ pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, R
         last = Some(tenant);
     }
     Ok(Json(page).into_response())
+}
+
+/// Returns the sum of the versions of `fleet.toml` and the plans, both the signed ones and those in force.
+fn shared_version(catalogue: &Catalogue) -> u64 {
+    let fleet = DocumentPath::fleet();
+    let before_tenants = catalogue
+        .versions_after(&fleet)
+        .take_while(|versions| !matches!(versions.path.kind(), DocumentKind::Tenant(_)));
+    let shared = catalogue.versions_of(&fleet).into_iter().chain(before_tenants);
+    shared
+        .flat_map(|versions| [versions.latest, versions.active.map_or(0, |active| active.version)])
+        .fold(0, u64::wrapping_add)
 }
 
 pub(super) fn consumers(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {

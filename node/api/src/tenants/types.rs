@@ -159,7 +159,7 @@ impl Rollout {
 }
 
 macro_rules! pages {
-    ($($(#[$about:meta])* $name:ident: $item:ty;)*) => {$(
+    ($($(#[$about:meta])* $name:ident: $item:ty $({ $($more:tt)* })?;)*) => {$(
         $(#[$about])*
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
         pub struct $name {
@@ -167,13 +167,18 @@ macro_rules! pages {
             pub items: Vec<$item>,
             /// The value of `after` for the next page; `null` on the last one.
             pub next: Option<String>,
+            $($($more)*)?
         }
     )*};
 }
 
 pages! {
     /// A page of tenants.
-    TenantPage: TenantResource;
+    TenantPage: TenantResource {
+        /// Changes with `fleet.toml` and with every plan, on which the tenants' settings also depend.
+        #[serde(default)]
+        pub shared_version: u64,
+    };
     /// A page of a tenant's consumers.
     ConsumerPage: ConsumerResource;
     /// A page of a consumer's keys.

@@ -142,7 +142,7 @@ impl<'a> Tenants<'a> {
     /// Queues the tenants that no resource asks for, and those that somebody else has changed or removed.
     fn end_list(&mut self, result: Result<Listing, AdminError>, translation: &Translation) {
         self.list_due = Some(Instant::now() + LIST_PAUSE);
-        let Listing { versions, others } = match result {
+        let Listing { versions, others, shared_version } = match result {
             Ok(listing) => listing,
             Err(error) => {
                 self.health.admin_failures.increment();
@@ -150,6 +150,7 @@ impl<'a> Tenants<'a> {
             }
         };
         self.health.other_tenants.set(others);
+        self.health.shared_version.set(shared_version as usize);
         for id in versions.keys().filter(|id| !translation.tenants.contains_key(*id)) {
             self.rechecks.push(id.clone());
         }

@@ -126,3 +126,19 @@ fn restored_tenant_keeps_a_suspension_from_after_the_export() {
         saas.assert_everywhere("acme", Some(&key), 200).await;
     });
 }
+
+#[test]
+fn shared_version_changes_with_a_plan_but_not_with_a_tenant() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let shared_version =
+            async || saas.call("GET tenant-documents", NONE).await.has(200)["shared_version"].clone();
+        let before = shared_version().await;
+        sign_up(&saas, "acme").await;
+        assert_eq!(shared_version().await, before);
+        let plan = saas.published.export(OTHER, "checkout").await.join("plans/pro.toml");
+        edit(&plan, |text| format!("# Edited.\n{text}"));
+        saas.published.apply(OTHER, &plan, &[]).await.succeeded();
+        assert_ne!(shared_version().await, before);
+    });
+}
