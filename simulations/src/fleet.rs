@@ -160,7 +160,7 @@ impl Fleet {
             return Ok(host.clone());
         }
         let name = format!("{region}-client-{}", country.as_ref().map_or("nowhere", Country::as_str));
-        let host = self.simulation.host(&name, plan.coordinates, &[address])?;
+        let host = provision::add_host(&self.simulation, plan, &name, &[address])?;
         self.travellers.borrow_mut().insert(address, host.clone());
         Ok(host)
     }

@@ -14,6 +14,7 @@ use crate::scenario::Scenario;
 
 mod consumers;
 mod moves;
+mod nat;
 
 pub use consumers::text_with_consumers;
 pub use moves::text_with_moves;
@@ -32,7 +33,7 @@ pub(crate) fn parse_named(name: &str, text: String) -> io::Result<Scenario> {
     })
 }
 
-/// Returns the text of a seed's scenario. Every fourth has a tenant with pins.
+/// Returns the text of a seed's scenario. Every fourth has a tenant with pins, and another fourth has sites behind NAT.
 pub fn text(seed: u64) -> String {
     let mut random = generator(seed, Purpose::Fault, &[]);
     let mut text = format!("title = \"Generated faults of seed {seed}\"\nseed = {seed}\n{STAGE}");
@@ -43,6 +44,9 @@ pub fn text(seed: u64) -> String {
         let at_ms = random.random_range(2_000..FAULTS_BEGIN_BEFORE_MS);
         let lasts_ms = random.random_range(LASTING_MS);
         add_fault(&mut text, at_ms, lasts_ms, &fault(&mut random, 3));
+    }
+    if seed % 4 == 1 {
+        nat::add_sites(&mut text, seed);
     }
     text
 }
@@ -235,6 +239,7 @@ mod tests {
             "geo",
             "link",
             "names",
+            "nat",
             "partition",
             "stall",
             "upgrade",

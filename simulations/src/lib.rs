@@ -39,6 +39,6 @@ mod words;
 
 pub use disk::MemoryDisk;
 pub use host::Host;
-pub use network::{Link, RecordedDatagram, Recording, SentTraffic};
+pub use network::{Link, Nat, NatFault, RecordedDatagram, Recording, SentTraffic};
 pub use process::Process;
 pub use simulation::Simulation;

@@ -24,9 +24,8 @@ impl MemoryNet {
 
 #[async_trait]
 impl Net for MemoryNet {
-    // Simulated nodes have one worker, so listeners never share an address.
-    fn listen(&self, address: SocketAddr, _shared: bool) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(tcp::MemoryListener::bind(&self.network, self.life, address)?))
+    fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
+        Ok(Box::new(tcp::MemoryListener::bind(&self.network, self.life, address, shared)?))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {

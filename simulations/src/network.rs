@@ -10,6 +10,7 @@ use std::task::{Context, Waker};
 
 use graticule_node_atomics::Moment;
 use link::{Delivery, Links};
+use nat::Nats;
 use parking_lot::Mutex;
 use tcp::{Segment, Tcp};
 use tokio::sync::Notify;
@@ -19,6 +20,7 @@ use udp::{Datagram, Udp};
 mod bindings;
 mod hosts;
 pub(crate) mod link;
+mod nat;
 mod recording;
 mod schedule;
 pub(crate) mod tcp;
@@ -27,6 +29,7 @@ pub(crate) mod udp;
 pub(crate) use bindings::Bindings;
 pub(crate) use hosts::{HostBoot, HostId, Hosts, seen_by};
 pub use link::Link;
+pub use nat::{Nat, NatFault};
 pub use recording::{RecordedDatagram, Recording, SentTraffic};
 pub(crate) use schedule::Schedule;
 
@@ -49,13 +52,14 @@ pub(crate) struct State {
     pub(crate) tcp: Tcp,
 }
 
-/// The state that UDP and TCP share: hosts, links and pending events.
+/// The state that UDP and TCP share: hosts, links, routers and pending events.
 #[derive(Debug)]
 pub(crate) struct Wire {
     /// Virtual time since the simulation began.
     pub(crate) now: Moment,
     pub(crate) hosts: Hosts,
     pub(crate) links: Links,
+    pub(crate) nats: Nats,
     pub(crate) recording: Option<Recording>,
     /// Traffic so far, by source port.
     departed: BTreeMap<u16, SentTraffic>,
@@ -80,6 +84,7 @@ impl Network {
             now: Moment::default(),
             hosts: Hosts::default(),
             links: Links::new(seed),
+            nats: Nats::new(seed),
             recording: None,
             departed: BTreeMap::new(),
             schedule: Schedule::default(),

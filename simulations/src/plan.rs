@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_geo::{Coordinates, Country};
 
-use crate::Link;
+use crate::{Link, Nat};
 
 mod documents;
 mod node;
@@ -83,6 +83,10 @@ pub struct RegionPlan {
     pub labels: Vec<String>,
     /// Number of nodes, 1 to [`RegionPlan::NODES_MAX`].
     pub nodes: u8,
+    /// Number of workers of each node.
+    pub workers: u8,
+    /// The router that all its hosts are behind; `None` if they have public addresses.
+    pub nat: Option<Nat>,
     /// How many of its nodes may be voters at first.
     pub voters_max: u8,
     /// Number of backends, 1 to [`RegionPlan::BACKENDS_MAX`].
@@ -143,11 +147,18 @@ impl RegionPlan {
             coordinates,
             labels: Vec::new(),
             nodes: 1,
+            workers: 1,
+            nat: None,
             voters_max: FleetPlan::VOTERS_MAX,
             backends: 1,
             backend_latency: Duration::ZERO,
             backend_concurrency: None,
         }
+    }
+
+    /// Returns whether its nodes and those of `other` have links. Two sites behind NAT cannot dial each other.
+    pub(crate) fn has_links_to(&self, other: &Self) -> bool {
+        self.name == other.name || self.nat.is_none() || other.nat.is_none()
     }
 
     pub fn node_names(&self) -> impl Iterator<Item = String> {
@@ -176,6 +187,26 @@ impl FleetPlan {
         self.regions.iter().find(|region| region.node_names().any(|name| name == node))
     }
 
+    /// Returns the regions that are not behind NAT.
+    pub(crate) fn public_regions(&self) -> impl Iterator<Item = &RegionPlan> {
+        self.regions.iter().filter(|region| region.nat.is_none())
+    }
+
+    /// Returns whether one of two nodes can dial the other.
+    pub(crate) fn has_link(&self, one: &str, other: &str) -> bool {
+        self.regions.iter().all(|region| region.nat.is_none())
+            || self
+                .region_of(one)
+                .zip(self.region_of(other))
+                .is_some_and(|(one, other)| one.has_links_to(other))
+    }
+
+    /// Returns whether gossip can travel between two nodes: directly, or through a public node that `is_up`.
+    pub(crate) fn can_gossip(&self, one: &str, other: &str, is_up: impl Fn(&str) -> bool) -> bool {
+        self.has_link(one, other)
+            || self.public_regions().flat_map(RegionPlan::node_names).any(|node| is_up(&node))
+    }
+
     /// Returns the address of a node in memory.
     pub(crate) fn address_of(&self, node: &str) -> Option<IpAddr> {
         (1..).zip(&self.regions).find_map(|(number, region)| {
@@ -197,7 +228,7 @@ impl FleetPlan {
     }
 
     pub(crate) fn name_servers(&self) -> impl Iterator<Item = String> {
-        let regions = self.regions.iter().take(if self.dns { NAME_SERVERS_MAX } else { 0 });
+        let regions = self.public_regions().take(if self.dns { NAME_SERVERS_MAX } else { 0 });
         regions.filter_map(|region| region.node_names().next())
     }
 
@@ -205,7 +236,7 @@ impl FleetPlan {
     pub(crate) fn voters(&self) -> impl Iterator<Item = String> {
         let candidates = (1..=Self::VOTERS_MAX).flat_map(move |number| {
             let regions =
-                self.regions.iter().filter(move |region| number <= region.nodes.min(region.voters_max));
+                self.public_regions().filter(move |region| number <= region.nodes.min(region.voters_max));
             regions.map(move |region| format!("{}-{number}", region.name))
         });
         candidates.take(self.history_voters.into())
@@ -216,12 +247,11 @@ impl FleetPlan {
         self.tenants.iter().find(|tenant| tenant.id == id)
     }
 
-    /// Returns the DNS names of the seeds that every node is configured with: all nodes of a small
-    /// fleet, and some nodes of a large one, from as many regions as possible.
+    /// Returns the DNS names of the seeds that every node is configured with: all public nodes of a small
+    /// fleet, and some of a large one, from as many regions as possible.
     pub(crate) fn seeds(&self) -> Vec<String> {
         let mut numbered: Vec<_> = self
-            .regions
-            .iter()
+            .public_regions()
             .flat_map(|region| (1..=region.nodes).zip(region.node_names()))
             .enumerate()
             .map(|(at, (number, name))| (number, at, name))

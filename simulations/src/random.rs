@@ -52,6 +52,8 @@ pub(crate) enum Purpose {
     Issuer = 8,
     /// The keys of the ACME authority.
     Acme = 9,
+    /// The ports of a NAT.
+    Nat = 10,
 }
 
 /// Returns a generator that depends only on the seed, the purpose and `path`.

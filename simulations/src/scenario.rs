@@ -30,6 +30,7 @@ mod impairment;
 mod imported;
 mod issuer;
 mod load;
+mod nat;
 mod objective;
 mod period;
 mod primary;

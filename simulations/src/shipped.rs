@@ -38,6 +38,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("region-restarted", include_str!("../scenarios/region-restarted.toml")),
     ("rolling-upgrade", include_str!("../scenarios/rolling-upgrade.toml")),
     ("rules-narrowed", include_str!("../scenarios/rules-narrowed.toml")),
+    ("sites-behind-nat", include_str!("../scenarios/sites-behind-nat.toml")),
     ("stalled-node", include_str!("../scenarios/stalled-node.toml")),
     ("steward-lost", include_str!("../scenarios/steward-lost.toml")),
 ];

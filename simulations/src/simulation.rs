@@ -18,7 +18,7 @@ use crate::entropy;
 use crate::host::Host;
 use crate::names::NameTable;
 use crate::network::link::{Link, QueueCounts};
-use crate::network::{Network, Recording, SentTraffic};
+use crate::network::{Nat, NatFault, Network, Recording, SentTraffic};
 
 /// A handle to a running simulation. Clones refer to the same simulation.
 #[derive(Debug, Clone)]
@@ -65,6 +65,17 @@ impl Simulation {
     pub fn host(&self, name: &str, coordinates: Coordinates, addresses: &[IpAddr]) -> io::Result<Host> {
         let id = self.network.enter(|state| state.wire.hosts.add(name, coordinates, addresses))?;
         Ok(Host::new(Arc::clone(&self.network), self.names.clone(), id, name, addresses))
+    }
+
+    /// Puts a host behind the NAT of a site. All hosts of a site share one public address, and the `nat` of the first.
+    pub fn put_behind_nat(&self, host: &Host, site: &str, nat: Nat) {
+        self.network.enter(|state| state.wire.nats.add(host.id, site, nat));
+    }
+
+    /// Applies a fault to the NAT of a site. Fails if the site has none.
+    pub fn disturb_nat(&self, site: &str, fault: NatFault) -> io::Result<()> {
+        let done = self.network.enter(|state| state.wire.nats.disturb(site, fault));
+        done.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("`{site}` is not behind NAT")))
     }
 
     /// Returns the virtual time since the simulation began.

@@ -32,6 +32,14 @@ const SAMPLE: [&str; 9] = [
     "load.web.per_second = 10",
 ];
 
+pub(crate) const EU_BEHIND_NAT: &str =
+    "regions.eu = { country = 'DE', latitude = 50.1, longitude = 8.7, nodes = 2, nat = {} }";
+pub(crate) const US_BEHIND_NAT: &str =
+    "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, nat = {} }";
+/// Changes after which only the node `uk-1` is public.
+pub(crate) const TWO_SITES: [&str; 3] =
+    [EU_BEHIND_NAT, US_BEHIND_NAT, "regions.uk = { country = 'GB', latitude = 51.5, longitude = -0.1 }"];
+
 fn parse(changes: &[&str]) -> (Option<Scenario>, Vec<Diagnostic>) {
     let key = |line: &str| line.split(" = ").next().map(str::to_owned);
     let unchanged = SAMPLE.iter().filter(|line| changes.iter().all(|change| key(change) != key(line)));

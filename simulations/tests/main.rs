@@ -19,6 +19,7 @@ mod leaving;
 mod logging;
 mod models;
 mod months;
+mod nat;
 mod partitions;
 mod passing_on;
 mod pins;

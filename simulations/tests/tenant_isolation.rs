@@ -185,7 +185,7 @@ async fn send_ticks(stream: Stream) -> io::Result<()> {
     }
 }
 
-async fn read_head(stream: &mut BufReader<Stream>) -> io::Result<String> {
+pub(crate) async fn read_head(stream: &mut BufReader<Stream>) -> io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         if stream.read_line(&mut head).await? == 0 {

@@ -1,5 +1,6 @@
 //! `graticule-sim rehearse`: finds what the loss of a region or of the leader does to the operator's own tenants.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,7 +49,7 @@ pub(super) struct RehearseOptions {
     /// Nodes in each region [default: 2]
     #[arg(long, value_name = "N", conflicts_with_all = ["admin", "context"], requires = "documents", value_parser = value_parser!(u8).range(1..=200))]
     nodes_per_region: Option<u8>,
-    /// The region of each voter, the leader first [default: three, in the regions in turn]
+    /// The region of each voter, the leader first [default: three, in the public regions in turn]
     #[arg(
         long,
         value_name = "REGION,..",
@@ -57,6 +58,15 @@ pub(super) struct RehearseOptions {
         requires = "documents"
     )]
     voters: Vec<String>,
+    /// The regions whose nodes are behind NAT, and can only dial out
+    #[arg(
+        long,
+        value_name = "REGION,..",
+        value_delimiter = ',',
+        conflicts_with_all = ["admin", "context"],
+        requires = "documents"
+    )]
+    behind_nat: Vec<String>,
     /// The nodes read their documents from files, and have no leader
     #[arg(long, conflicts_with_all = ["admin", "context", "voters"], requires = "documents")]
     no_history: bool,
@@ -159,10 +169,22 @@ impl RehearseOptions {
         let nodes = usize::from(self.nodes_per_region.unwrap_or(2));
         let mut setting = Setting::assumed(directory, nodes);
         let regions = setting.sites.len();
+        let sites = self.behind_nat.iter().map(|name| region(&setting, "--behind-nat", name));
+        let sites = sites.collect::<Result<BTreeSet<_>, _>>()?;
+        let public: Vec<_> = (0..regions).filter(|region| !sites.contains(region)).collect();
         setting.voters =
             self.voters.iter().map(|name| region(&setting, "--voters", name)).collect::<Result<_, _>>()?;
+        if public.is_empty() || setting.voters.iter().any(|voter| sites.contains(voter)) {
+            return Err(Failure::Failed(
+                "--behind-nat: expected no region of --voters, and not all regions; leave out those that accept connections".to_owned(),
+            ));
+        }
+        for site in sites {
+            setting.put_behind_nat(site);
+        }
         if self.voters.is_empty() && !self.no_history {
-            setting.voters = (0..regions).cycle().take(if regions * nodes < 3 { 1 } else { 3 }).collect();
+            setting.voters =
+                public.iter().copied().cycle().take(if public.len() * nodes < 3 { 1 } else { 3 }).collect();
         }
         let is_crowded = |region| setting.voters.iter().filter(|voter| **voter == region).count() > nodes;
         if setting.voters.len() > 7 || (0..regions).any(is_crowded) {

@@ -19,7 +19,7 @@ impl Fleet {
     }
 
     /// Returns whether every running node considers every other running node usable. In a large region,
-    /// only as many nodes count as a node keeps tunnels to.
+    /// only as many nodes count as a node keeps tunnels to. Sites behind NAT need not reach each other.
     pub fn is_fully_connected(&self) -> io::Result<bool> {
         let running: BTreeMap<_, _> = self
             .machines()
@@ -31,7 +31,10 @@ impl Fleet {
             let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
             let usable = peers.filter(|peer| peer.condition == Condition::Usable);
             let usable: Vec<_> = usable.filter_map(|peer| running.get(peer.node.as_str())).collect();
-            for region in self.plan.regions.iter().map(|region| region.name.as_str()) {
+            let home = self.plan.region(own);
+            let linked =
+                self.plan.regions.iter().filter(|region| home.is_some_and(|home| home.has_links_to(region)));
+            for region in linked.map(|region| region.name.as_str()) {
                 let others = running.values().filter(|there| **there == region).count();
                 let others = others - usize::from(*own == region);
                 let reached = usable.iter().filter(|there| ***there == region).count();

@@ -49,9 +49,11 @@ impl Fleet {
         Ok(began.elapsed())
     }
 
-    /// Makes a host name resolve to all running nodes.
+    /// Makes a host name resolve to all running nodes that are not behind NAT.
     pub fn point_at_nodes(&self, host: &str) {
-        let hosts = self.machines().map(Machine::host).filter(|host| host.is_up());
+        let is_public =
+            |machine: &&Machine| self.plan.public_regions().any(|region| region.name == machine.region());
+        let hosts = self.machines().filter(is_public).map(Machine::host).filter(|host| host.is_up());
         let addresses: Vec<_> = hosts.flat_map(Host::addresses).copied().collect();
         self.simulation.name(host, &addresses);
     }

@@ -12,7 +12,9 @@ use graticule_node_tls::identity::ca::Authority;
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};
 use super::{AcmeCa, Collector, Fleet, Machine, Provider, Reaction, geo, history};
-use crate::plan::{self, ACCESS_LOG, ACME_ROOT, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
+use crate::plan::{
+    self, ACCESS_LOG, ACME_ROOT, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, RegionPlan, Role,
+};
 use crate::random::{Purpose, generator};
 use crate::{Host, Link, Process, Simulation};
 
@@ -61,7 +63,7 @@ impl RegionHosts {
         let aliases = 0..plan.stand_ins.as_ref().map_or(1, |stand_ins| stand_ins.backend_aliases);
         for (number, region) in (1..).zip(&plan.regions) {
             let host = |addresses: &[IpAddr], kind: &str| {
-                simulation.host(&format!("{}-{kind}", region.name), region.coordinates, addresses)
+                add_host(simulation, region, &format!("{}-{kind}", region.name), addresses)
             };
             hosts
                 .clients
@@ -86,6 +88,20 @@ impl RegionHosts {
         }
         Ok(hosts)
     }
+}
+
+/// Adds a host in a region, behind its NAT if it has one.
+pub(super) fn add_host(
+    simulation: &Simulation,
+    region: &RegionPlan,
+    name: &str,
+    addresses: &[IpAddr],
+) -> io::Result<Host> {
+    let host = simulation.host(name, region.coordinates, addresses)?;
+    if let Some(nat) = region.nat {
+        simulation.put_behind_nat(&host, &region.name, nat);
+    }
+    Ok(host)
 }
 
 /// Starts the stand-in for an operator's providers. Their places are unknown, so it is equally near to every node.
@@ -156,7 +172,7 @@ impl<'p> ImageBuilder<'p> {
         let mut authority = LazyAuthority::default();
         let mut hosts = Vec::new();
         for node in nodes {
-            let host = simulation.host(&node.name, node.region.coordinates, &[node.address])?;
+            let host = add_host(simulation, &node.region, &node.name, &[node.address])?;
             let mut image = authority.identity_files(&node, &host)?;
             image.extend(self.other_files(&node));
             hosts.push(NodeHost { node, host, image });

@@ -38,6 +38,13 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
             HELP,
         );
     }
+    if scenario.fleet.regions.iter().any(|region| region.nat.is_some()) {
+        page.error_with(
+            scenario.regions_location,
+            "real processes of one machine cannot be behind NAT",
+            HELP,
+        );
+    }
     if scenario.fleet.acme {
         let message = "real processes cannot reach the simulated ACME authority";
         page.error_with(scenario.acme_location, message, HELP);
@@ -103,6 +110,13 @@ mod tests {
     fn acme_is_rejected() {
         let found = found(2, "kind = \"stall\"\nnodes = [\"any\"]\n[fleet]\nacme = true");
         assert!(found.len() == 1 && found[0].contains("simulated ACME authority"), "{found:?}");
+    }
+
+    #[test]
+    fn nat_is_rejected() {
+        let site = "[regions.b]\ncountry = \"DE\"\nlatitude = 1\nlongitude = 1\nnat = {}";
+        let found = found(2, &format!("kind = \"nat\"\nregion = \"b\"\nhow = \"flush\"\n{site}"));
+        assert!(found.len() == 1 && found[0].contains("cannot be behind NAT"), "{found:?}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ mod listener;
 mod stream;
 
 use end::{End, HostAddress};
-use listener::Backlog;
+use listener::ListenerGroup;
 pub(crate) use listener::MemoryListener;
 pub(crate) use stream::MemoryStream;
 
@@ -27,7 +27,7 @@ pub(crate) use stream::MemoryStream;
 #[derive(Debug)]
 pub(crate) struct Tcp {
     ends: BTreeMap<EndId, End>,
-    listeners: Bindings<Backlog>,
+    listeners: Bindings<ListenerGroup>,
     opened: u64,
     window_bytes: usize,
 }
@@ -89,7 +89,9 @@ impl Tcp {
         }
         let to = SocketAddr::new(to.ip().to_canonical(), to.port());
         let any = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
-        let host = wire.hosts.destination(life.host, to.ip()).ok_or_else(|| no_route(to))?;
+        let host = wire.hosts.destination(life.host, to.ip());
+        let host =
+            host.filter(|host| wire.nats.is_addressable(life.host, *host)).ok_or_else(|| no_route(to))?;
         let from = wire.hosts.source(life.host, any, to.ip()).ok_or_else(|| no_route(to))?;
         let from = SocketAddr::new(from, wire.hosts.draw_port(life.host));
         let local = HostAddress { host: life.host, address: from };
@@ -125,10 +127,10 @@ impl Tcp {
     /// is full.
     fn accept(&mut self, wire: &mut Wire, id: EndId) -> Option<Content> {
         let client = self.ends.get(&id.peer())?;
-        let Some(backlog) = self.listeners.receiver(client.remote.host, client.remote.address) else {
+        let Some(listeners) = self.listeners.receiver(client.remote.host, client.remote.address) else {
             return Some(Content::Reset);
         };
-        if !backlog.push(wire, id, client.local.address) {
+        if !listeners.push(wire, id, client.local.address) {
             return None;
         }
         let mut server = End::new(client.remote, client.local, client.latency, self.window_bytes);
@@ -158,7 +160,7 @@ fn send(wire: &mut Wire, delay: Duration, to: EndId, content: Content) {
 }
 
 fn no_route(to: SocketAddr) -> io::Error {
-    io::Error::new(io::ErrorKind::NetworkUnreachable, format!("no host has the address of {to}"))
+    io::Error::new(io::ErrorKind::NetworkUnreachable, format!("no reachable host has the address of {to}"))
 }
 
 /// The default window: how many bytes may be sent before they are read.

@@ -1,8 +1,8 @@
 //! Simulated UDP sockets for QUIC.
 //!
 //! Datagrams that cannot be delivered are dropped silently, as on the Internet: if they are lost, too
-//! large for the path, or sent over a cut link, to a closed port or to a full receive queue. There are
-//! no ICMP responses.
+//! large for the path, unsolicited at a NAT, or sent over a cut link, to a closed port or to a full receive
+//! queue. There are no ICMP responses.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
+use super::nat::Flow;
 use crate::network::{Bindings, Event, HostBoot, HostId, Network, Wire, host_is_down, register, seen_by};
 
 /// A bound socket. Dropping it closes it.
@@ -132,8 +133,11 @@ impl Udp {
     }
 
     /// Queues a datagram at the receiving socket; drops it if there is no socket or its queue is full.
-    pub(crate) fn arrive(&mut self, wire: &mut Wire, datagram: Datagram) {
+    pub(crate) fn arrive(&mut self, wire: &mut Wire, mut datagram: Datagram) {
         wire.hosts.arrive(datagram.sender, datagram.payload.len());
+        let flow = Flow { sender: datagram.sender, from: datagram.from, to: datagram.to };
+        let Some(to) = wire.nats.admit(flow, datagram.receiver, wire.now) else { return };
+        datagram.to = to;
         let Some(inbox) = self.inboxes.receiver(datagram.receiver, datagram.to) else { return };
         if inbox.bytes + datagram.payload.len() <= INBOX_BYTES_MAX {
             inbox.bytes += datagram.payload.len();
@@ -166,8 +170,9 @@ fn send(wire: &mut Wire, sender: HostId, local: SocketAddr, transmit: &Transmit<
     let to = SocketAddr::new(transmit.destination.ip().to_canonical(), transmit.destination.port());
     let source = transmit.src_ip.unwrap_or(local.ip());
     let Some(source) = wire.hosts.source(sender, source, to.ip()) else { return };
-    let Some(receiver) = wire.hosts.destination(sender, to.ip()) else { return };
-    let from = SocketAddr::new(source, local.port());
+    let flow = Flow { sender, from: SocketAddr::new(source, local.port()), to };
+    let owner = wire.hosts.destination(sender, to.ip());
+    let Some((from, receiver)) = wire.nats.route(flow, owner, wire.now) else { return };
     let mut rest = Bytes::copy_from_slice(transmit.contents);
     let segment_bytes = transmit.segment_size.unwrap_or(rest.len()).max(1);
     while !rest.is_empty() {
@@ -180,7 +185,7 @@ fn send(wire: &mut Wire, sender: HostId, local: SocketAddr, transmit: &Transmit<
 fn depart(wire: &mut Wire, datagram: Datagram) {
     let bytes = datagram.payload.len();
     let passage = wire.cross(datagram.sender, datagram.receiver, bytes);
-    let passage = passage.filter(|_| bytes <= payload_bytes_max(&datagram));
+    let passage = passage.filter(|_| bytes <= payload_bytes_max(wire, &datagram));
     let Some(passage) = passage.filter(|_| wire.hosts.depart(datagram.sender, bytes)) else {
         return wire.record(datagram.from, datagram.to, bytes, None);
     };
@@ -193,8 +198,9 @@ fn depart(wire: &mut Wire, datagram: Datagram) {
 }
 
 /// Returns the largest payload that fits into one packet on the path.
-fn payload_bytes_max(datagram: &Datagram) -> usize {
+fn payload_bytes_max(wire: &Wire, datagram: &Datagram) -> usize {
     let packet = if datagram.sender == datagram.receiver { LOOPBACK_MTU_BYTES } else { PATH_MTU_BYTES };
+    let packet = wire.nats.mtu_bytes(datagram.sender, datagram.receiver).unwrap_or(packet);
     packet - if datagram.to.is_ipv4() { HEADER_BYTES_V4 } else { HEADER_BYTES_V6 }
 }
 

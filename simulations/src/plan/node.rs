@@ -23,7 +23,8 @@ impl NodePlan {
     /// Returns the node's `node.toml`, with these names as seeds.
     pub(crate) fn configuration(&self, seeds: &[String], fleet: &FleetPlan) -> String {
         let seeds: Vec<_> = seeds.iter().map(|seed| format!("\"{seed}:{MESH_PORT}\"")).collect();
-        let public = if fleet.dns { format!("public = [\"{}\"]\n", self.address) } else { String::new() };
+        let is_named = fleet.dns && self.region.nat.is_none();
+        let public = if is_named { format!("public = [\"{}\"]\n", self.address) } else { String::new() };
         let is_name_server = fleet.name_servers().any(|server| server == self.name);
         let dns =
             if is_name_server { format!("dns = [\"{}:{DNS_PORT}\"]\n", self.address) } else { String::new() };
@@ -52,7 +53,7 @@ signals = ["traces", "logs"]
             r#"name = "{name}"
 data = "{DATA}"
 documents = "{HOME}"
-workers = 1
+workers = {workers}
 
 [limits]
 requests_in_flight_max = {requests_in_flight_max}
@@ -79,6 +80,7 @@ open = true
 path = "{ACCESS_LOG}"
 {otlp}"#,
             name = self.name,
+            workers = self.region.workers,
             requests_in_flight_max = fleet.requests_in_flight_max,
             https = https.or_else(|| Some(fleet.stand_ins.as_ref()?.ingress())).unwrap_or_default(),
             address = self.address,

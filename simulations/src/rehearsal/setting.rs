@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
 
-use crate::Link;
 use crate::imported::Directory;
 use crate::plan::RegionPlan;
+use crate::{Link, Nat};
 
 /// A fleet, measured or assumed. Regions and tenants are identified by their positions in the policy.
 #[derive(Debug, Clone)]
@@ -121,6 +121,14 @@ impl Setting {
         self.has_rates = true;
     }
 
+    /// Puts a region behind NAT. It must have no voter, and another region must stay public.
+    pub(crate) fn put_behind_nat(&mut self, region: usize) {
+        self.sites[region].plan.nat = Some(Nat::default());
+        let name = self.name(region);
+        self.notes
+            .push(format!("{name} is behind NAT, so its clients connect to the nearest public region."));
+    }
+
     pub(crate) fn find(&self, region: &str) -> Option<usize> {
         self.sites.iter().position(|site| site.plan.name == region)
     }
@@ -161,7 +169,8 @@ impl Setting {
         if regions().count() > 2 {
             let mut links = BTreeSet::new();
             for one in regions() {
-                let mut others: Vec<_> = regions().filter(|other| *other != one).collect();
+                let is_linked = |other: &usize| self.sites[one].plan.has_links_to(&self.sites[*other].plan);
+                let mut others: Vec<_> = regions().filter(|other| *other != one).filter(is_linked).collect();
                 others.sort_by_key(|other| self.sites[one].round_trips[*other]);
                 links.extend(
                     others.into_iter().take(LINKS_PER_REGION).map(|other| (one.min(other), one.max(other))),

@@ -228,6 +228,9 @@ impl Stage {
     }
 
     async fn probe(&self, fleet: &Fleet, class: usize, region: usize, number: u8) -> Option<Reply> {
+        if self.setting.sites[region].plan.nat.is_some() {
+            return None;
+        }
         let edge = fleet
             .machines()
             .find(|machine| machine.region() == self.setting.name(region) && machine.is_running())?;

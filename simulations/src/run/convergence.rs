@@ -25,7 +25,10 @@ pub(super) async fn check(context: Rc<RunContext>) {
         conditions(&context, node, &names);
         // Over degraded links, gossip views may legitimately differ.
         if are_links_sound {
-            view(&context, node, &alive).await;
+            let is_heard = |peer: &&String| {
+                context.scenario.fleet.can_gossip(node, peer, |public| alive.contains(public))
+            };
+            view(&context, node, &alive.iter().filter(is_heard).cloned().collect()).await;
         }
     }
 }
@@ -45,6 +48,9 @@ fn conditions(context: &RunContext, node: &str, names: &[String]) {
         let condition = peer_conditions.get(peer).copied().map(condition_label);
         let usable = condition == Some("usable");
         let well = is_well(context, peer);
+        if well && !context.scenario.fleet.has_link(node, peer) {
+            continue;
+        }
         // In a large region, a node keeps tunnels to some nodes only, and may have forgotten one that is
         // down.
         let chosen = condition.is_some() || (well && names.len() <= ALL_KNOWN_NODES_MAX);

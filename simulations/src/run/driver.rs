@@ -20,12 +20,12 @@ use http::Request;
 use http_body_util::Full;
 use rustls::ClientConfig;
 
-use crate::Link;
 use crate::fleet::issuer::Issuer;
 use crate::fleet::{Answer, ExportedRecord, ReceivedRequest, TenantPlan};
 use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
+use crate::{Link, NatFault};
 
 /// A fleet in some environment. Nodes are identified by name; unknown names result in errors.
 #[async_trait(?Send)]
@@ -145,6 +145,11 @@ pub(crate) trait Driver {
 
     /// Ends a fault that [`Driver::start_backend_fault`] started.
     fn end_backend_fault(&self, id: u64);
+
+    /// Applies a fault to the router of a region behind NAT.
+    fn disturb_nat(&self, _region: &str, _fault: NatFault) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Returns the properties of the link from one node to another without faults.
     fn base_link(&self, from: &str, to: &str) -> Option<Link>;

@@ -10,7 +10,7 @@ use graticule_node_runtime::task::{self, Task};
 use tokio::time::sleep_until;
 
 use super::truth::life::ProcessState;
-use super::truth::parts_of;
+use super::truth::{parts_of, ways_across_nat};
 use super::{RunContext, placements, publications};
 use crate::fleet::TenantPlan;
 use crate::fleet::issuer::Issuer;
@@ -62,6 +62,14 @@ impl ActiveFault {
             Box::pin(placements::order(&self.context, fault, occurrence.ends)).await;
             return self.context.recorder.fault_over(record_index);
         }
+        if let Fault::Nat { region, .. } = fault {
+            // The links are whole again at once, but the nodes need time to notice the new mappings.
+            let ways = ways_across_nat(&self.context.scenario.fleet, region);
+            self.context.truth.borrow_mut().fault_started(&ways, self.number, self.context.now());
+            self.report(self.begin(fault).await);
+            self.context.truth.borrow_mut().fault_ended(&ways, self.number, self.context.now());
+            return self.context.recorder.fault_over(record_index);
+        }
         let parts = parts_of(fault);
         self.context.truth.borrow_mut().fault_started(&parts, self.number, self.context.now());
         self.report(self.begin(fault).await);
@@ -100,6 +108,7 @@ impl ActiveFault {
                 self.ways.begin(self.number, fault);
                 Ok(())
             }
+            Fault::Nat { region, how } => self.context.driver.disturb_nat(region, *how),
             Fault::Clock { nodes, drift_ppm } => {
                 nodes.iter().try_for_each(|node| self.replace_clock(node, *drift_ppm))
             }
@@ -130,6 +139,7 @@ impl ActiveFault {
             Fault::Cordon { nodes } => self.uncordon(nodes).await,
             Fault::Dial { region, tenant, .. } => self.restore_dial(region, tenant.as_deref()).await,
             Fault::Upgrade { .. }
+            | Fault::Nat { .. }
             | Fault::Publish { .. }
             | Fault::Hold { .. }
             | Fault::Move { .. }

@@ -26,7 +26,7 @@ use crate::fleet::{
 use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
-use crate::{Link, Simulation};
+use crate::{Link, NatFault, Simulation};
 
 /// A simulated fleet as a [`Driver`].
 pub(super) struct Memory {
@@ -226,6 +226,10 @@ impl Driver for Memory {
 
     fn end_backend_fault(&self, id: u64) {
         self.fleet.end_backend_fault(id);
+    }
+
+    fn disturb_nat(&self, region: &str, fault: NatFault) -> io::Result<()> {
+        self.simulation.disturb_nat(region, fault)
     }
 
     fn base_link(&self, from: &str, to: &str) -> Option<Link> {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::plan::{FleetPlan, RegionPlan};
 use crate::scenario::{Fault, IssuerFault, Rules, Scenario};
 
 pub(super) mod gates;
@@ -244,11 +245,20 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
         // A cordoned node still serves what no other can.
         | Fault::Cordon { .. }
         | Fault::Dial { .. }
+        // It is never active: see `ways_across_nat`.
+        | Fault::Nat { .. }
         // A rotation is part of normal operation.
         | Fault::Issuer { .. }
         // Each node is affected when it uses the new document.
         | Fault::Publish { .. } => Vec::new(),
     }
+}
+
+/// Returns the links that pass the router of a region behind NAT, which its faults affect for a moment.
+pub(super) fn ways_across_nat(fleet: &FleetPlan, region: &str) -> Vec<Component> {
+    let inside = fleet.region(region).into_iter().flat_map(RegionPlan::node_names).collect();
+    let outside = fleet.public_regions().flat_map(RegionPlan::node_names).collect();
+    ways_between(&[inside, outside])
 }
 
 /// Returns the links from some nodes to others.

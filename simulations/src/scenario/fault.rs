@@ -9,7 +9,8 @@ use super::issuer::issuer_fault;
 use super::primary::{Command, check_primary, command_keys};
 use super::table::written;
 use super::values::{boolean, integer, list, name_in, one_of, span, text, time};
-use super::{IssuerFault, Rules, select};
+use super::{IssuerFault, Rules, nat, select};
+use crate::NatFault;
 
 written! {
     /// A fault. Selectors are resolved to single nodes.
@@ -79,6 +80,14 @@ written! {
             to: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
             /// The effects on packets.
             impairment: LinkImpairment = Flat(impairment),
+        },
+        /// The router of a site behind NAT forgets its mappings, or also gets a new public address. This happens at once,
+        /// and is not undone.
+        Nat as "nat" {
+            /// The region behind the router.
+            region: String = nat::site().required("\"office\""),
+            /// What happens.
+            how: NatFault = one_of(nat::FAULTS).required("\"flush\""),
         },
         /// The nodes' clocks drift. When the fault ends, the drift stops and the offset remains.
         Clock as "clock" {
@@ -198,7 +207,7 @@ pub enum GeoFault {
 }
 
 impl Fault {
-    /// Returns the affected nodes; none for commands and for faults of backends and issuers.
+    /// Returns the affected nodes; none for commands and for faults of backends, routers and issuers.
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Self::Crash { nodes, .. }
@@ -213,6 +222,7 @@ impl Fault {
             Self::Cut { from, to } | Self::Link { from, to, .. } => from.iter().chain(to).cloned().collect(),
             Self::Partition { groups } => groups.concat(),
             Self::Backends { .. }
+            | Self::Nat { .. }
             | Self::Dial { .. }
             | Self::Hold { .. }
             | Self::Move { .. }

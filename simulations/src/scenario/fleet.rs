@@ -18,7 +18,8 @@ use super::form::{Flat, Form, named, table};
 use super::rules::pins;
 use super::table::written;
 use super::values::{boolean, country, form, integer, list, name_in, number, time};
-use super::{Gate, PlaceSet, Primary, Rules, documents, select};
+use super::{Gate, PlaceSet, Primary, Rules, documents, nat, select};
+use crate::Nat;
 use crate::plan::{BudgetPlan, CollectorPlan, DetourPlan, FleetPlan, RegionPlan, TenantPlan};
 
 written! {
@@ -32,7 +33,7 @@ written! {
         pub(super) history: Option<HistorySettings> = table::<HistorySettings>().optional(),
         /// Whether clients use HTTPS, with certificates that the nodes order from a simulated ACME authority.
         pub(super) acme: bool = boolean().optional(),
-        /// Whether the first node of each of the first eight regions is a name server.
+        /// Whether the first node of each of the first eight public regions is a name server.
         pub(super) dns: bool = boolean().optional(),
         /// A collector to which all nodes export spans and their access logs.
         collector: Option<CollectorSettings> = table::<CollectorSettings>().optional(),
@@ -84,6 +85,8 @@ written! {
         labels: Vec<String> = labels().optional(),
         /// Number of nodes, named NAME-1 and so on.
         nodes: u8 = integer(1..=RegionPlan::NODES_MAX.into()).or("1"),
+        /// Puts the region behind NAT, where its nodes share one public address and can only dial out.
+        nat: Option<Nat> = nat::settings().optional(),
         /// How many of its nodes may be voters at first.
         voters_max: u8 = integer(0..=FleetPlan::VOTERS_MAX.into()).or("7"),
         /// Number of backends.
@@ -180,6 +183,11 @@ pub(super) fn regions() -> Form<(Vec<RegionPlan>, BTreeSet<String>)> {
             diagnostics.error_with(location, message, help);
             return None;
         }
+        if regions.len() == context.names("regions").count()
+            && regions.iter().all(|region| region.nat.is_some())
+        {
+            diagnostics.error_with(location, "all regions are behind NAT", "add a region that they can dial");
+        }
         Some((regions, broken))
     })
 }
@@ -198,6 +206,7 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         longitude,
         labels,
         nodes,
+        nat,
         voters_max,
         backends,
         backend_latency,
@@ -211,6 +220,8 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         coordinates,
         labels,
         nodes,
+        workers: 1,
+        nat,
         voters_max,
         backends,
         backend_latency,

@@ -25,8 +25,8 @@ written! {
         pub name: String = Flat(|_| Some(String::new())),
         /// The tenant that receives the requests.
         pub tenant: String = name_in("tenants", "tenant").required("\"berlin\""),
-        /// The nodes that clients connect to, in round-robin order.
-        pub edges: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+        /// The nodes that clients connect to, in round-robin order. Those behind NAT count only if they or their region are named.
+        pub edges: Vec<String> = select::edges().required("[\"region:eu-central\"]"),
         /// The country of the clients; unknown if absent.
         pub country: Option<Country> = country().optional(),
         /// The number of client addresses near each edge, which send the requests in turn.

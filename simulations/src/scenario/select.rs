@@ -13,20 +13,34 @@ use crate::plan::RegionPlan;
 
 /// A list of selectors that results in nodes, in the order of the fleet.
 pub(super) fn nodes() -> Form<Vec<String>> {
-    selected("node or place")
+    selected("node or place", Sites::Always)
+}
+
+/// Like [`nodes`], for the nodes at which clients arrive.
+pub(super) fn edges() -> Form<Vec<String>> {
+    selected("node or place", Sites::IfNamed)
+}
+
+/// When a selector includes nodes behind NAT.
+#[derive(Clone, Copy, PartialEq)]
+enum Sites {
+    Always,
+    /// Only if it names the node or its region.
+    IfNamed,
 }
 
 /// A list of selectors that results in regions.
 pub(super) fn regions() -> Form<Vec<String>> {
-    selected("region or place").then(|context, _, nodes| {
+    selected("region or place", Sites::Always).then(|context, _, nodes| {
         let selected = |region: &&RegionPlan| region.node_names().any(|name| nodes.contains(&name));
         Some(context.fleet.regions.iter().filter(selected).map(|region| region.name.clone()).collect())
     })
 }
 
-fn selected(what: &'static str) -> Form<Vec<String>> {
-    let selector = text()
-        .then(move |context, node, written| Selector { context, node, written: &written, what }.select());
+fn selected(what: &'static str, sites: Sites) -> Form<Vec<String>> {
+    let selector = text().then(move |context, node, written| {
+        Selector { context, node, written: &written, what }.select(sites)
+    });
     let about = "Node names, region:NAME, country:CC, set:NAME, label:NAME, or any.";
     list(SELECTORS_MAX, selector).with("description", about).then(|context, node, selected| {
         if node.as_list().is_some_and(|written| written.is_empty()) {
@@ -54,10 +68,24 @@ struct Selector<'s> {
 
 impl Selector<'_> {
     /// Returns the selected nodes. Reports a selector that matches none.
-    fn select(&self) -> Option<Vec<String>> {
-        let found = self.matching_nodes()?;
+    fn select(&self, sites: Sites) -> Option<Vec<String>> {
+        let Self { context, node, written, .. } = *self;
+        let mut found = self.matching_nodes()?;
         if found.is_empty() && !self.perhaps_broken() {
             self.report();
+        }
+        let is_place = written == places::ANY || written.contains(':') && !written.starts_with("region:");
+        if sites == Sites::IfNamed && is_place && !found.is_empty() {
+            found.retain(|name| context.fleet.region_of(name).is_some_and(|region| region.nat.is_none()));
+            if found.is_empty() && !self.perhaps_broken() {
+                let message =
+                    format!("`{written}` selects only nodes behind NAT, which clients cannot reach");
+                context.diagnostics.error_with(
+                    node.location,
+                    message,
+                    "for clients at a site, write `region:NAME`",
+                );
+            }
         }
         (!found.is_empty()).then_some(found)
     }

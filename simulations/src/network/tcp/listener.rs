@@ -1,6 +1,6 @@
 //! Simulated TCP listeners and their backlogs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,22 +17,35 @@ pub(crate) struct MemoryListener {
     network: Arc<Network>,
     life: HostBoot,
     local: SocketAddr,
+    /// Its number in the group at its address.
+    number: usize,
+}
+
+/// The listeners at one address, which get connections in turn. There are several only if all share it, as with
+/// `SO_REUSEPORT`.
+#[derive(Debug)]
+pub(super) struct ListenerGroup {
+    is_shared: bool,
+    backlogs: BTreeMap<usize, Backlog>,
+    turn: usize,
 }
 
 /// The connections that a listener has not accepted yet, with their clients' addresses.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+struct Backlog {
     connections: VecDeque<(EndId, SocketAddr)>,
     acceptor: Option<Waker>,
 }
 
-impl Backlog {
+impl ListenerGroup {
     /// Adds a connection. Returns false if the backlog is full.
     pub(super) fn push(&mut self, wire: &mut Wire, end: EndId, client: SocketAddr) -> bool {
-        let has_space = self.connections.len() < BACKLOG_MAX;
+        self.turn = (self.turn + 1) % self.backlogs.len();
+        let Some(backlog) = self.backlogs.values_mut().nth(self.turn) else { return false };
+        let has_space = backlog.connections.len() < BACKLOG_MAX;
         if has_space {
-            self.connections.push_back((end, client));
-            wire.wake(&mut self.acceptor);
+            backlog.connections.push_back((end, client));
+            wire.wake(&mut backlog.acceptor);
         }
         has_space
     }
@@ -40,14 +53,28 @@ impl Backlog {
 
 impl MemoryListener {
     /// Opens a listener that is valid until the host crashes.
-    pub(crate) fn bind(network: &Arc<Network>, life: HostBoot, address: SocketAddr) -> io::Result<Self> {
-        let local = network.enter(|State { wire, tcp, .. }| {
+    pub(crate) fn bind(
+        network: &Arc<Network>,
+        life: HostBoot,
+        address: SocketAddr,
+        is_shared: bool,
+    ) -> io::Result<Self> {
+        let (local, number) = network.enter(|State { wire, tcp, .. }| {
             if !wire.hosts.is_alive(life) {
                 return Err(host_is_down());
             }
-            tcp.listeners.bind(&mut wire.hosts, life.host, address, Backlog::default())
+            if let Some(group) = tcp.listeners.get(life.host, address)
+                && group.is_shared
+                && is_shared
+            {
+                let number = group.backlogs.last_key_value().map_or(0, |(last, _)| last + 1);
+                group.backlogs.insert(number, Backlog::default());
+                return Ok((address, number));
+            }
+            let group = ListenerGroup { is_shared, backlogs: [(0, Backlog::default())].into(), turn: 0 };
+            Ok((tcp.listeners.bind(&mut wire.hosts, life.host, address, group)?, 0))
         })?;
-        Ok(Self { network: Arc::clone(network), life, local })
+        Ok(Self { network: Arc::clone(network), life, local, number })
     }
 }
 
@@ -55,7 +82,8 @@ impl Listener for MemoryListener {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<IncomingConnection>> {
         let accepted = self.network.enter(|State { wire, tcp, .. }| {
             let alive = wire.hosts.is_alive(self.life);
-            let backlog = tcp.listeners.get(self.life.host, self.local).filter(|_| alive)?;
+            let group = tcp.listeners.get(self.life.host, self.local).filter(|_| alive)?;
+            let backlog = group.backlogs.get_mut(&self.number)?;
             let first = backlog.connections.pop_front();
             if first.is_none() {
                 register(&mut backlog.acceptor, cx);
@@ -87,7 +115,11 @@ impl Drop for MemoryListener {
             if !wire.hosts.is_alive(self.life) {
                 return;
             }
-            let backlog = tcp.listeners.unbind(self.life.host, self.local).unwrap_or_default();
+            let Some(group) = tcp.listeners.get(self.life.host, self.local) else { return };
+            let backlog = group.backlogs.remove(&self.number).unwrap_or_default();
+            if group.backlogs.is_empty() {
+                tcp.listeners.unbind(self.life.host, self.local);
+            }
             for (id, _) in backlog.connections {
                 if let Some(end) = tcp.ends.remove(&id) {
                     send(wire, end.latency, id.peer(), Content::Reset);

@@ -431,3 +431,26 @@ fn dropped_connections_leave_no_state() {
     })
     .unwrap();
 }
+
+#[test]
+fn listeners_that_share_an_address_get_connections_in_turn() {
+    Simulation::run(1, |simulation| async move {
+        let (client, server) = pair(&simulation, 5);
+        let address = at("10.0.0.2:80");
+        let listen = |is_shared| server.world().net.listen(address, is_shared);
+        let [first, second] = [listen(true).unwrap(), listen(true).unwrap()];
+        assert!(listen(false).is_err());
+        let net = client.world().net;
+        let _open = [net.connect(address).await.unwrap(), net.connect(address).await.unwrap()];
+        accept(&*first).await;
+        accept(&*second).await;
+
+        drop(first);
+        let _third = net.connect(address).await.unwrap();
+        accept(&*second).await;
+        drop(second);
+        let _exclusive = listen(false).unwrap();
+        assert!(listen(true).is_err());
+    })
+    .unwrap();
+}

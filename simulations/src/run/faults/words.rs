@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::NatFault;
 use crate::scenario::{BackendFault, DiskFate, Fault, IssuerFault, LinkImpairment};
 
 /// Returns a short description of a fault, as shown in reports.
@@ -25,6 +26,8 @@ pub(super) fn words(fault: &Fault) -> String {
         Fault::Link { from, to, impairment } => {
             format!("from {} to {}: {}", list(from), list(to), impairment_words(impairment))
         }
+        Fault::Nat { region, how: NatFault::Flush } => format!("NAT of {region} forgets its mappings"),
+        Fault::Nat { region, how: NatFault::NewAddress } => format!("NAT of {region} gets a new address"),
         Fault::Clock { nodes, drift_ppm } => format!("clocks of {} drift by {drift_ppm} ppm", list(nodes)),
         Fault::Backends { regions, tenant, how } => {
             let whose = tenant.as_ref().map_or_default(|tenant| format!(" of {tenant}"));

@@ -113,6 +113,7 @@ impl FinishedRequest<'_> {
 
     fn can_relay_to(&self, node: &str) -> bool {
         self.is_node_sound(node)
+            && self.context.scenario.fleet.has_link(self.last_edge(), node)
             && self.has_sound_document(node)
             && self.is_sound(&Component::way(self.last_edge(), node))
             && self.is_sound(&Component::way(node, self.last_edge()))
@@ -176,6 +177,7 @@ const REPLAYED_BYTES_MAX: u32 = 64 << 10;
 mod tests {
     use crate::judge::{Fate, Sample};
     use crate::run::testing::{NONE, answered, refused, sample, taking};
+    use crate::testing::{EU_BEHIND_NAT, TWO_SITES, US_BEHIND_NAT};
 
     const AVOIDABLE: [&str; 1] = ["answered-if-possible"];
     const POOL_IN_US: &str = "tenants.shop.pools = ['region:us']";
@@ -227,6 +229,22 @@ mod tests {
             assert_eq!(answered(&[POOL_IN_US, &cut], &failed("eu-1", 30_000)), NONE);
             assert_eq!(answered(&[POOL_IN_US, &cut], &failed("eu-2", 30_000)), AVOIDABLE);
         }
+    }
+
+    #[test]
+    fn site_behind_nat_must_serve_and_use_public_nodes_but_not_other_sites() {
+        assert_eq!(answered(&[POOL_IN_US, US_BEHIND_NAT], &failed("eu-1", 0)), AVOIDABLE);
+        assert_eq!(answered(&[POOL_IN_US, EU_BEHIND_NAT], &failed("eu-1", 0)), AVOIDABLE);
+        let two_sites = [&TWO_SITES[..], &[POOL_IN_US]].concat();
+        assert_eq!(answered(&two_sites, &failed("eu-1", 0)), NONE);
+        assert_eq!(answered(&two_sites, &failed("us-1", 0)), AVOIDABLE);
+    }
+
+    #[test]
+    fn links_of_a_site_are_healthy_sixteen_seconds_after_a_fault_of_its_nat() {
+        let flush = "fault = [{ kind = 'nat', at = '1s', region = 'us', how = 'flush' }]";
+        assert_eq!(answered(&[POOL_IN_US, US_BEHIND_NAT, flush], &failed("eu-1", 16_900)), NONE);
+        assert_eq!(answered(&[POOL_IN_US, US_BEHIND_NAT, flush], &failed("eu-1", 17_100)), AVOIDABLE);
     }
 
     #[test]

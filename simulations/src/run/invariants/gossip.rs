@@ -12,7 +12,8 @@ pub(in crate::run) fn called_dead(context: &RunContext, node: &str, dead: &str) 
     context.count_check();
     let truth = context.truth.borrow();
     let since = context.now().checked_sub(SETTLED);
-    let well = [node, dead].iter().all(|node| truth.is_node_sound(node, since));
+    let well = [node, dead].iter().all(|node| truth.is_node_sound(node, since))
+        && context.scenario.fleet.can_gossip(node, dead, |public| truth.is_node_sound(public, since));
     let borne = || {
         context.scenario.faults.iter().all(|timed| is_borne_by_gossip(&timed.fault))
             && slowest(&context.scenario) <= SILENCE_BORNE
@@ -60,6 +61,7 @@ const LOSS_BORNE: f64 = 0.2;
 mod tests {
     use super::*;
     use crate::run::testing::{NONE, TestRun, ms};
+    use crate::testing::TWO_SITES;
 
     const EVICTED: [&str; 1] = ["nobody-is-evicted"];
 
@@ -80,6 +82,19 @@ mod tests {
         assert_eq!(reported_dead(&["kind = 'crash', at = '20s', nodes = ['us-1']"]), NONE);
         assert_eq!(reported_dead(&["kind = 'stall', at = '10s', for = '5s', nodes = ['eu-1']"]), NONE);
         assert_eq!(reported_dead(&["kind = 'stall', at = '10s', for = '3s', nodes = ['eu-1']"]), EVICTED);
+    }
+
+    #[test]
+    fn sites_behind_nat_must_hear_of_each_other_while_a_public_node_is_healthy() {
+        let with = |fault: &str| {
+            let run = TestRun::new(&[&TWO_SITES[..], &[fault]].concat());
+            run.advance_to(ms(30_000)).check(|context| called_dead(context, "eu-1", "us-1"))
+        };
+        assert_eq!(
+            with("fault = [{ kind = 'nat', at = '29s', region = 'us', how = 'new-address' }]"),
+            EVICTED
+        );
+        assert_eq!(with("fault = [{ kind = 'crash', at = '20s', nodes = ['uk-1'] }]"), NONE);
     }
 
     #[test]
