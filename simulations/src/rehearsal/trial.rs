@@ -315,13 +315,16 @@ impl Probe {
 }
 
 /// Returns the detours between running nodes by their regions, because simulated nodes stand for all of their region.
+/// Those between sites behind NAT are left out, because they bypass no failure.
 fn detours(fleet: &Fleet) -> BTreeSet<Detour> {
     let region = |node: &str| {
         Some(fleet.machine(node).ok().filter(|machine| machine.is_running())?.region().to_owned())
     };
     let of_node = |machine: &Machine| {
         let own = machine.region().to_owned();
-        machine.detours().into_iter().filter_map(move |(peer, via)| {
+        let mut detours = machine.detours();
+        detours.retain(|peer, _| fleet.plan().has_link(machine.name(), peer));
+        detours.into_iter().filter_map(move |(peer, via)| {
             let mut between = [own.clone(), region(&peer)?];
             between.sort();
             Some(Detour { between, via: region(&via)? })
