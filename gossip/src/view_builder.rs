@@ -85,13 +85,16 @@ impl ViewContext<'_> {
         if unheard {
             return Ok(());
         }
-        if self.senders.contradict(&id.node_id, id.gossip_advertise_addr, self.now) {
-            return Err(Rejection::Contradicted);
-        }
         let mut added = ViewBuilder::default();
         let generation = Generation(id.generation_id);
         added.add(&id.node_id, generation, |key| state.get(key), alive).map_err(Rejection::Unreadable)?;
         added.build().members.into_values().try_for_each(|mut member| {
+            // Nobody dials the address of a dial-only node, and nodes at other sites may have the same.
+            if !member.announcement.is_dial_only
+                && self.senders.contradict(&id.node_id, id.gossip_advertise_addr, self.now)
+            {
+                return Err(Rejection::Contradicted);
+            }
             if member.announcement.mesh.base != id.gossip_advertise_addr {
                 return Err(Rejection::Unreadable(AnnouncementError::Malformed("mesh")));
             }

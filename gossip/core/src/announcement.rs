@@ -79,6 +79,8 @@ pub struct Announcement {
     pub shares_buckets: bool,
     /// Whether it holds copies of the usage, calls and evidence of other nodes.
     pub keeps_copies: bool,
+    /// Whether it has found that other nodes cannot dial it. Its address may then be a private one that others have too.
+    pub is_dial_only: bool,
 }
 
 impl Announcement {
@@ -99,6 +101,7 @@ impl Announcement {
             has_tokens: false,
             shares_buckets: false,
             keeps_copies: false,
+            is_dial_only: false,
         }
     }
 }

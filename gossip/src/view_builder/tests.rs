@@ -154,6 +154,14 @@ async fn announced_address_of_another_certificate_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn dial_only_node_may_have_the_address_of_another() {
+    let site = Announcement { is_dial_only: true, ..announcement("zoe", 9) };
+    let mut holder = Holder::new().hears(&site);
+    holder.senders.record_message(site.mesh.base, &"another-site".parse().unwrap(), Instant::now());
+    assert_eq!(holder.members(), [member("n1", true), member("zoe", false)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn malformed_announcements_are_rejected_and_counted() {
     let mut holder = Holder::new().hears(&announcement("n2", 2));
     let values =

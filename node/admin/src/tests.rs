@@ -80,6 +80,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         [member("node-1", "eu", true), member("edge-1", "us", true), member("old-1", "us", false), left];
     let members = members.into_iter().map(|member| (member.announcement.node.clone(), member)).collect();
     let status = |id, reason: Option<&str>| TunnelStatus {
+        is_dial_only: false,
         id: PeerId(id),
         node: format!("edge-{}", id + 1).parse().unwrap(),
         region: edge.region.clone(),

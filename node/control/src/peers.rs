@@ -4,7 +4,7 @@
 //! them. [`Mesh::run`] maintains and serves tunnels, [`track`] derives the mesh state for routing, and
 //! [`send_gossip`] sends gossip.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use graticule_gossip::Inbound;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_link::tunnel::{self, TunnelPurpose};
+use graticule_node_mesh::detour::DialOnlyPeers;
 use graticule_node_mesh::mesh::SMALL_FLEET_NODES_MAX;
 use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::World;
@@ -20,7 +21,7 @@ use graticule_node_state::NodeState;
 use graticule_node_tls::identity::refusal::PeerRefusal;
 use graticule_node_tls::identity::{Identity, PeerIdentity};
 use quinn::Endpoint;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::cordons::CordonStore;
 use crate::history::HistoryHandle;
@@ -33,6 +34,7 @@ mod cordons;
 mod detours;
 mod feature_calls;
 mod gossip;
+mod greetings;
 mod history;
 mod leases;
 mod link;
@@ -45,6 +47,7 @@ mod on_demand;
 mod port_check;
 mod probes;
 mod quotas;
+mod reachability;
 mod roster;
 mod seed;
 mod streams;
@@ -63,8 +66,12 @@ pub use streams::send_calls;
 pub use tracking::{Tracking, run as track};
 
 /// Returns the calls that are about the tunnel on which they arrive. The mesh answers them itself.
-pub fn tunnel_calls() -> [Signature; 2] {
-    [Signature::of::<clocks::ReadClock>(), Signature::of::<port_check::DialBack>()]
+pub fn tunnel_calls() -> [Signature; 3] {
+    [
+        Signature::of::<clocks::ReadClock>(),
+        Signature::of::<port_check::DialBack>(),
+        Signature::of::<reachability::Knock>(),
+    ]
 }
 
 /// The settings of the mesh from the node's configuration.
@@ -123,6 +130,12 @@ pub struct Mesh {
     on_demand: on_demand::OnDemandTunnels,
     announcements: history::Announcements,
     clocks: clocks::Clocks,
+    dial_only: RefCell<DialOnlyPeers>,
+    /// Notified when `dial_only` has changed, and with it perhaps the address of a target.
+    readdressed: Notify,
+    /// Notified when this node becomes dial-only, or ceases to be.
+    turned_dial_only: Notify,
+    knocks: Cell<reachability::Knocks>,
     handlers: RefCell<Vec<Rc<dyn CallHandler>>>,
     buckets: buckets::BucketExchange,
     pub(crate) quotas: quotas::QuotaBooks,
@@ -196,6 +209,10 @@ impl Mesh {
             text_pages: Semaphore::new(1),
             on_demand: on_demand::OnDemandTunnels::default(),
             announcements: history::Announcements::default(),
+            dial_only: RefCell::default(),
+            readdressed: Notify::new(),
+            turned_dial_only: Notify::new(),
+            knocks: Cell::default(),
             handlers: RefCell::default(),
             buckets: buckets::BucketExchange::new(background),
             quotas: quotas::QuotaBooks::default(),
@@ -253,7 +270,9 @@ impl Mesh {
             Rc::clone(&self).keep_seeds(),
             Rc::clone(&self).keep_targets(),
             self.keep_time(),
-            self.keep_detours()
+            self.keep_detours(),
+            self.keep_reachability(),
+            self.greet_peers()
         );
     }
 

@@ -80,9 +80,11 @@ pub(super) async fn run(
         let same_policy = Arc::ptr_eq(&snapshot.policy, &known.policy);
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
         let orders = shared.orders_certificates.load(Ordering::Relaxed);
+        let is_dial_only = shared.is_dial_only.load(Ordering::Relaxed);
         let has_tokens = access.has_tokens();
         let same_state = draining == announcement.draining
             && orders == announcement.orders_certificates
+            && is_dial_only == announcement.is_dial_only
             && has_tokens == announcement.has_tokens;
         let affected = shared.firewall.affected.load_full();
         let unserved = affected.unserved.get(..=Exceptions::TENANTS_MAX).unwrap_or(&affected.unserved);
@@ -96,6 +98,7 @@ pub(super) async fn run(
         tracking.set_report(report, exceptions);
         (announcement.draining, announcement.refused) = (draining, refused);
         announcement.orders_certificates = orders;
+        announcement.is_dial_only = is_dial_only;
         announcement.has_tokens = has_tokens;
         announcement.fleet_version = snapshot.policy.fleet.version.0;
         announcement.policy_digest = snapshot.policy.digest.to_string();

@@ -151,6 +151,8 @@ pub struct NodeState {
     pub firewall: Arc<Firewall>,
     /// Whether the node announces that it can order certificates.
     pub orders_certificates: AtomicBool,
+    /// Whether other nodes cannot dial this one.
+    pub is_dial_only: AtomicBool,
     /// The request tunnels of all workers.
     pub paths: Arc<Paths>,
     /// Which requests of other nodes may have reached a backend.
@@ -267,6 +269,7 @@ impl NodeState {
             models: ModelState::default(),
             firewall: Arc::default(),
             orders_certificates: AtomicBool::new(false),
+            is_dial_only: AtomicBool::new(false),
             paths: Arc::default(),
             watermarks: Arc::default(),
             detours: Arc::default(),

@@ -30,6 +30,7 @@ impl Announcement {
         format.extend(self.has_tokens.then(|| TOKENS.to_owned()));
         format.extend(self.shares_buckets.then(|| BUCKETS.to_owned()));
         format.extend(self.keeps_copies.then(|| COPIES.to_owned()));
+        format.extend(self.is_dial_only.then(|| DIAL_ONLY.to_owned()));
         vec![
             (REGION, self.region.to_string()),
             (MESH, format!("{} {}", self.mesh.base, self.mesh.workers)),
@@ -71,6 +72,7 @@ impl Announcement {
         let refused = lookup(REFUSED).map_or_default(RefusedDocuments::from_value);
         let document_format =
             lookup(FORMAT).and_then(|value| canonical(value.split(' ').next()?)).unwrap_or_default();
+        let has_word = |word| lookup(FORMAT).is_some_and(|value| value.split(' ').any(|other| other == word));
         Ok(Self {
             node,
             region,
@@ -83,9 +85,10 @@ impl Announcement {
             refused,
             document_format,
             orders_certificates: lookup(FORMAT).is_some_and(|value| value.split(' ').nth(1) == Some(ACME)),
-            has_tokens: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == TOKENS)),
-            shares_buckets: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == BUCKETS)),
-            keeps_copies: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == COPIES)),
+            has_tokens: has_word(TOKENS),
+            shares_buckets: has_word(BUCKETS),
+            keeps_copies: has_word(COPIES),
+            is_dial_only: has_word(DIAL_ONLY),
         })
     }
 }
@@ -150,6 +153,7 @@ const ACME: &str = "acme";
 const TOKENS: &str = "tokens";
 const BUCKETS: &str = "buckets";
 const COPIES: &str = "copies";
+const DIAL_ONLY: &str = "dial-only";
 const YES: &str = "yes";
 const NO: &str = "no";
 

@@ -1,6 +1,7 @@
-//! Drives the selection of paths: pings peers, and gives the resulting routes to the endpoints.
+//! Drives the selection of paths: pings peers, takes their greetings, and gives the resulting routes to the endpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_atomics::Moment;
 use graticule_node_link::tunnel::{EchoEvent, PathSummary};
 use graticule_node_mesh::detour::{
-    Detour, DetourCause, Echo, EchoKind, Forwarder, Neighbour, NodeId, PathSelector, Ping, Routes, Standing,
-    WHOLE_BYTES_MIN,
+    Detour, DetourCause, Echo, EchoKind, Forwarder, Greeting, Neighbour, NodeId, PathSelector, Ping, Routes,
+    Standing, WHOLE_BYTES_MIN,
 };
 use graticule_node_mesh::mesh::Condition;
 use rand::Rng;
@@ -35,6 +36,9 @@ struct Navigator<'m> {
     /// The largest payload that the detour to each peer has recently carried, and until when that counts.
     fitting: BTreeMap<NodeName, (u16, Moment)>,
     sizes_tested_at: Moment,
+    /// The latest greeting of each peer and pair of endpoints since the last review.
+    greetings: BTreeMap<(NodeId, u8, u8), Greeting>,
+    review_at: Moment,
     /// What else the routes were made of.
     sources: Option<Sources>,
 }
@@ -60,14 +64,15 @@ impl Mesh {
             published: BTreeMap::new(),
             fitting: BTreeMap::new(),
             sizes_tested_at: Moment::default(),
+            greetings: BTreeMap::new(),
+            review_at: Moment::default(),
             sources: None,
         };
-        let mut review_at = Moment::default();
+        let mut view = self.view.clone();
         loop {
             let now = self.world.clock.now();
-            let is_review = review_at <= now;
+            let is_review = navigator.review_at <= now;
             if is_review {
-                review_at = now + REVIEW_INTERVAL;
                 navigator.review(now);
             }
             navigator.update(
@@ -75,16 +80,16 @@ impl Mesh {
                 now,
             );
             let due = navigator.selectors.values().filter_map(|(_, selector, _)| selector.poll_timeout(now));
-            let wake_at = due.fold(review_at, Moment::min);
+            let wake_at = due.fold(navigator.review_at, Moment::min);
             let mut timer = std::pin::pin!(sleep(wake_at.since(now)));
             let links_version = self.links.version();
             loop {
                 tokio::select! {
                     biased;
                     () = &mut timer => break,
-                    // Many peers can change at once.
-                    () = self.tracking.condition_changed() => break review_at = review_at.min(self.world.clock.now() + REVIEW_DELAY),
-                    () = self.links.changed(links_version) => break review_at = review_at.min(self.world.clock.now() + REVIEW_DELAY),
+                    () = self.tracking.condition_changed() => break navigator.review_soon(),
+                    () = self.links.changed(links_version) => break navigator.review_soon(),
+                    Ok(()) = view.changed() => break navigator.review_soon(),
                     Some(event) = events.recv() => if navigator.handle(event) { break },
                 }
             }
@@ -93,9 +98,16 @@ impl Mesh {
 }
 
 impl Navigator<'_> {
+    /// Many peers can change at once, so this waits a little.
+    fn review_soon(&mut self) {
+        self.review_at = self.review_at.min(self.mesh.world.clock.now() + REVIEW_DELAY);
+    }
+
     /// Reads the state of all peers, the documents and the members.
     fn review(&mut self, now: Moment) {
         let mesh = self.mesh;
+        self.review_at = now + REVIEW_INTERVAL;
+        let (is_readdressed, moved) = self.review_dial_only_peers(now);
         let snapshot = mesh.shared.snapshot();
         let rules = &snapshot.policy.fleet.detours;
         let here = mesh.identity.own().region;
@@ -107,7 +119,10 @@ impl Navigator<'_> {
             standing.workers = target.workers.min(workers.into()) as u8;
             standing.has_request_trouble = condition == Condition::Usable
                 && has_trouble(&target.node, &earlier_summaries, &self.summaries);
-            if rules.may_forward(&target.region) && mesh.links.has_hop_key(&target.node) {
+            standing.lacks_direct_path = self.lacks_direct_path(&target.node);
+            let can_forward =
+                mesh.links.has_hop_key(&target.node) && !mesh.dial_only.borrow().contains(&target.node);
+            if rules.may_forward(&target.region) && can_forward {
                 let is_usable = condition == Condition::Usable;
                 let (node, region) = (target.node.clone(), target.region.clone());
                 self.forwarders.push(Forwarder { node, region, rtt: standing.rtt, is_usable });
@@ -137,11 +152,74 @@ impl Navigator<'_> {
         self.sources = Some(sources);
         let fitting_count = self.fitting.len();
         self.fitting.retain(|_, (_, until)| now < *until);
-        self.publish(!is_known || self.fitting.len() < fitting_count);
+        self.publish(!is_known || is_readdressed || self.fitting.len() < fitting_count);
+        if is_readdressed {
+            mesh.tracking.set_dial_only(self.dial_only_addresses());
+            mesh.readdressed.notify_one();
+        }
+        for node in moved {
+            mesh.shared.paths.resume(&node);
+            mesh.links.reached(node);
+        }
         if now.since(self.sizes_tested_at) >= REVIEW_INTERVAL {
             self.sizes_tested_at = now;
             self.published.iter().for_each(|(node, detour)| self.test_sizes(node, detour));
         }
+    }
+
+    /// Applies greetings and announcements. Returns whether anything has changed, and the peers with new mappings.
+    fn review_dial_only_peers(&mut self, now: Moment) -> (bool, BTreeSet<NodeName>) {
+        let mesh = self.mesh;
+        let snapshot = mesh.shared.snapshot();
+        let is_direct = |node: &NodeName| {
+            let mut peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+            !self.published.contains_key(node)
+                && peers.any(|peer| peer.node == *node && peer.condition != Condition::Unreachable)
+        };
+        let routes = mesh.shared.detours.routes();
+        let mut peers = mesh.dial_only.borrow_mut();
+        let mut moved = BTreeSet::new();
+        for greeting in std::mem::take(&mut self.greetings).into_values() {
+            let Some(Neighbour { node, .. }) = routes.neighbour(greeting.peer) else { continue };
+            if peers.handle_greeting(node, greeting, is_direct, now) && moved.insert(node.clone()) {
+                tracing::info!(%node, address = %greeting.mapping.address, "a dial-only peer has a new mapping");
+            }
+        }
+        let is_changed = peers.review(&mesh.view(), &snapshot.here.node, is_direct, now);
+        (is_changed || !moved.is_empty(), moved)
+    }
+
+    /// Returns the mapping of the control port of each dial-only peer, or else its announced address.
+    fn dial_only_addresses(&self) -> BTreeMap<NodeName, SocketAddr> {
+        let (view, peers) = (self.mesh.view(), self.mesh.dial_only.borrow());
+        let members = view.members.iter().filter(|(node, _)| peers.contains(node));
+        members
+            .map(|(node, member)| {
+                let mapping = peers.mappings(node).into_iter().find(|mapping| mapping.own_endpoint == 0);
+                let address = mapping.map_or(member.announcement.mesh.base, |mapping| mapping.address);
+                (node.clone(), SocketAddr::new(address.ip().to_canonical(), address.port()))
+            })
+            .collect()
+    }
+
+    /// Keeps a greeting for the next review. Returns whether it brings that forward, because it has a new mapping.
+    fn queue_greeting(&mut self, greeting: Greeting) -> bool {
+        let Greeting { peer, sent_micros, mapping } = greeting;
+        let queued =
+            self.greetings.entry((peer, mapping.own_endpoint, mapping.peer_endpoint)).or_insert(greeting);
+        if queued.sent_micros < sent_micros {
+            *queued = greeting;
+        }
+        let routes = self.mesh.shared.detours.routes();
+        let is_new = routes.neighbour(peer).is_some_and(|known| !known.mappings.contains(&mapping));
+        if is_new {
+            self.review_soon();
+        }
+        is_new
+    }
+
+    fn lacks_direct_path(&self, node: &NodeName) -> bool {
+        self.mesh.is_dial_only() && self.mesh.dial_only.borrow().lacks_direct_path(node)
     }
 
     /// Sends pings as large as the largest datagrams of QUIC. Until one is answered, large datagrams are split.
@@ -208,6 +286,11 @@ impl Navigator<'_> {
                 }
                 is_urgent
             }
+            EchoEvent::Greeting(greeting) => self.queue_greeting(greeting),
+            EchoEvent::Knock { token } => {
+                self.mesh.handle_knock(token);
+                false
+            }
             EchoEvent::Fits { peer, via, bytes } => {
                 self.record_fit(peer, via, bytes, now);
                 false
@@ -243,8 +326,11 @@ impl Navigator<'_> {
         let followed = self.followed.iter().map(|(node, (detour, _))| (node, detour));
         let selected =
             self.selectors.values().filter_map(|(node, selector, _)| Some((node, selector.detour()?)));
-        let detours: BTreeMap<_, _> =
-            followed.chain(selected).map(|(node, detour)| (node.clone(), detour.clone())).collect();
+        let explained = |(node, detour): (&NodeName, &Detour)| {
+            let cause = if self.lacks_direct_path(node) { DetourCause::DialOnly } else { detour.cause };
+            (node.clone(), Detour { cause, ..detour.clone() })
+        };
+        let detours: BTreeMap<_, _> = followed.chain(selected).map(explained).collect();
         let earlier = std::mem::replace(&mut self.published, detours);
         let via =
             |detours: &BTreeMap<NodeName, Detour>, node| detours.get(node).map(|detour| detour.via.clone());
@@ -267,7 +353,12 @@ impl Navigator<'_> {
             mesh.shared.paths.change_path(node);
             mesh.shared.paths.resume(node);
             if let Some(Detour { via, cause, rtt }) = self.published.get(node) {
-                tracing::warn!(%node, %via, cause = cause.into_str(), rtt_ms = rtt.as_millis() as u64, "tunnels take a detour");
+                let rtt_ms = rtt.as_millis() as u64;
+                if *cause == DetourCause::DialOnly {
+                    tracing::info!(%node, %via, rtt_ms, "reaching another dial-only node through a third one");
+                } else {
+                    tracing::warn!(%node, %via, cause = cause.into_str(), rtt_ms, "tunnels take a detour");
+                }
                 mesh.tracking.detoured(node, *rtt);
                 mesh.links.reached(node.clone());
             } else {
@@ -277,13 +368,16 @@ impl Navigator<'_> {
     }
 
     fn is_cut_off(&self, node: &NodeName) -> bool {
-        self.published.get(node).is_some_and(|detour| detour.cause == DetourCause::Broken)
+        self.published
+            .get(node)
+            .is_some_and(|detour| matches!(detour.cause, DetourCause::Broken | DetourCause::DialOnly))
     }
 
     fn routes(&self, sources: &Sources) -> Routes {
         let mesh = self.mesh;
         let own = mesh.shared.snapshot().here.node.clone();
         let others = sources.view.members.iter().filter(|(node, _)| **node != own);
+        let dial_only = mesh.dial_only.borrow();
         let neighbours = others.map(|(node, member)| Neighbour {
             node: node.clone(),
             address: MeshAddress {
@@ -294,6 +388,9 @@ impl Navigator<'_> {
             via: self.published.get(node).map(|detour| NodeId::of(&detour.via)),
             is_cut_off: self.is_cut_off(node),
             whole_bytes_max: self.fitting.get(node).map_or(WHOLE_BYTES_MIN, |(bytes, _)| *bytes),
+            is_dial_only: dial_only.contains(node),
+            is_new: dial_only.is_new(node),
+            mappings: dial_only.mappings(node),
         });
         Routes::new(&own, neighbours, sources.forwarded_bytes_per_second_max)
     }

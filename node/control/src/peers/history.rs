@@ -133,6 +133,7 @@ impl Mesh {
                     region: announcement.region.clone(),
                     reach,
                     has_drained: announcement.draining,
+                    is_dial_only: announcement.is_dial_only || self.dial_only.borrow().contains(node),
                 },
             )
         });

@@ -30,6 +30,9 @@ pub struct PortReport {
     pub has_history: bool,
     /// The digest of its documents.
     pub policy_digest: String,
+    /// Whether it can send requests to a node that only dials out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub serves_dial_only: bool,
 }
 
 /// Makes a node dial every port of the caller, who advertises this address.
@@ -122,6 +125,7 @@ impl Mesh {
             workers: own.announcement.mesh.workers,
             has_history: !self.voters().is_empty(),
             policy_digest: snapshot.policy.digest.to_string(),
+            serves_dial_only: true,
         })
     }
 }

@@ -19,6 +19,7 @@ use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::reachability::Knock;
 use super::{Link, Mesh, Role};
 use crate::peer_calls::{CallRefusal, RemoteCall, Reply, TransportError};
 
@@ -94,11 +95,11 @@ impl Mesh {
         // A member that was dead may be back at another address, and its last one may belong to another member.
         let view = self.view.borrow();
         let announced = view.member(&node).filter(|member| member.alive);
-        let from =
-            announced.map_or_else(|| link.connection.remote_address(), |live| live.announcement.mesh.base);
-        if announced.is_none() {
-            self.links.learn_address(from, &node);
-        }
+        let known_at =
+            announced.map(|live| self.dial_only.borrow().address(&node, live.announcement.mesh.base));
+        let from = known_at.unwrap_or_else(|| link.connection.remote_address());
+        // Nodes at different sites can announce the same address before they have aliases, and the response is for this one.
+        self.links.learn_address(from, &node);
         // If the queue is full, the message is dropped. Gossip repeats it.
         let _ = self.gossip_in.try_send(Inbound { from, node, message });
         Ok(())
@@ -166,6 +167,8 @@ impl Mesh {
                     self.admin.admit(&link.peer, &call).map(|call| self.tell_time(call))
                 {
                     time.into_answer()
+                } else if let Some(call) = self.admin.admit::<Knock>(&link.peer, &call) {
+                    self.answer_knock(link, call).await.into_answer()
                 } else {
                     self.on_demand.record_call(&link.peer.node);
                     self.admin.answer(&link.peer, call).await

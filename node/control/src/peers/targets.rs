@@ -50,6 +50,7 @@ impl Mesh {
                 () = self.other_voters(&voters) => {}
                 Ok(()) = cordons.changed() => {}
                 Ok(()) = needs_neighbours.changed() => {}
+                () = self.readdressed.notified() => {}
             }
         }
     }
@@ -85,7 +86,7 @@ impl Mesh {
     /// Dead nodes are dialled until they are forgotten, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
     /// counts as live regardless of gossip. Voters are always included: each may become leader.
-    /// So are the leaders of features.
+    /// So are the leaders of features. A dial-only node keeps tunnels to all, because none could dial it on demand.
     fn select_targets(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;
         let own = &snapshot.here.node;
@@ -100,12 +101,13 @@ impl Mesh {
             }
         }
         let leaders = (self.settings.leaders)(view);
+        let nodes_max = if self.is_dial_only() { usize::MAX } else { self.settings.tunnels_per_region_max };
         let mut targets = Vec::new();
         for ((region, ..), members) in by_region {
             let Some(index) = fleet.region_by_name(region) else { continue };
             let expected_rtt = expected_rtt(fleet, snapshot.here.region, index);
             let names = members.iter().map(|member| &member.node);
-            let chosen = mesh::select(own, names, self.settings.tunnels_per_region_max);
+            let chosen = mesh::select(own, names, nodes_max);
             let chosen = members.iter().filter(|member| {
                 chosen.contains(&&member.node)
                     || voters.contains(&member.node)
@@ -128,7 +130,12 @@ impl Mesh {
         })
     }
 
+    /// Returns the address by which QUIC knows a node. It may be an alias.
     pub(super) fn dial_address(&self, announcement: &Announcement) -> SocketAddr {
+        self.dial_only.borrow().address(&announcement.node, self.announced_address(announcement))
+    }
+
+    pub(super) fn announced_address(&self, announcement: &Announcement) -> SocketAddr {
         self.settings.dial.get(&announcement.node).copied().unwrap_or(announcement.mesh.base)
     }
 }

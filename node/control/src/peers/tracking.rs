@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,9 +41,11 @@ pub struct Tracking {
     /// The share of packets that were lost on the way to each kept peer.
     losses: RefCell<BTreeMap<PeerId, f32>>,
     detours: RefCell<BTreeMap<NodeName, Detour>>,
+    /// The address to show for each dial-only peer, instead of its alias.
+    dial_only: RefCell<BTreeMap<NodeName, SocketAddr>>,
     condition_changed: Notify,
     tunnels: watch::Sender<Arc<Vec<TunnelStatus>>>,
-    /// Whether `tunnels` lacks changes of `targets`, `losses` or `detours`.
+    /// Whether `tunnels` lacks changes of `targets`, `losses`, `detours` or `dial_only`.
     unpublished: Cell<bool>,
 }
 
@@ -80,6 +83,7 @@ impl Tracking {
             targets: RefCell::default(),
             losses: RefCell::default(),
             detours: RefCell::default(),
+            dial_only: RefCell::default(),
             condition_changed: Notify::new(),
             tunnels: watch::Sender::new(Arc::default()),
             unpublished: Cell::new(false),
@@ -224,6 +228,13 @@ impl Tracking {
         self.touched.notify_one();
     }
 
+    /// Sets the dial-only peers, with the addresses that the status of tunnels shows.
+    pub(super) fn set_dial_only(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
+        self.dial_only.replace(addresses);
+        self.unpublished.set(true);
+        self.touched.notify_one();
+    }
+
     /// Records that the tunnels to `node` have changed to a detour with this round trip.
     pub(super) fn detoured(&self, node: &NodeName, rtt: Duration) {
         let peer = self
@@ -349,11 +360,13 @@ impl Tracking {
         let losses = self.losses.borrow();
         let status = |(id, (target, outage)): (&PeerId, &(PeerTarget, Option<Outage>))| {
             let peer = tracker.peer(*id);
+            let mapped = self.dial_only.borrow().get(&target.node).copied();
             TunnelStatus {
                 id: *id,
                 node: target.node.clone(),
                 region: target.region.clone(),
-                address: target.base,
+                address: mapped.unwrap_or(target.base),
+                is_dial_only: mapped.is_some(),
                 reason: outage.as_ref().map(|outage| outage.reason.clone()),
                 is_silent: outage.as_ref().is_some_and(|outage| outage.is_silent),
                 rtt: peer.and_then(Peer::rtt),

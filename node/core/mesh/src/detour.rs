@@ -2,7 +2,9 @@
 //!
 //! A detour is below QUIC. The sender puts each encrypted datagram into an envelope, the forwarder passes it on, and the
 //! receiver hands it to QUIC as if it had come directly. So tunnels and their streams continue when the path changes.
+//! The way to a [dial-only peer](DialOnlyPeers) is at the same level.
 
+mod dial_only;
 mod echo;
 mod envelope;
 mod halves;
@@ -12,6 +14,7 @@ mod routes;
 mod selector;
 mod worker_checks;
 
+pub use dial_only::{DialOnlyPeers, Greeting, Mapping, greeted_endpoints, is_alias};
 pub use echo::{Echo, EchoKind};
 pub use envelope::{ENVELOPE_BYTES, HopKey, NodeId, is_quic};
 pub use halves::{Halves, WHOLE_BYTES_MIN, split};
@@ -43,8 +46,11 @@ pub enum DetourCause {
     Broken = 1,
     Slow = 2,
     Lossy = 3,
+    /// Both nodes are dial-only, so there is none. This is no fault, and it is sent as `Broken`.
+    DialOnly = 4,
 }
 
 impl DetourCause {
+    /// The causes that nodes tell each other.
     pub const ALL: [Self; 3] = [Self::Broken, Self::Slow, Self::Lossy];
 }

@@ -20,6 +20,7 @@ mod ports;
 mod preference;
 mod probe;
 mod probing;
+mod reachability;
 mod rendezvous;
 mod rtt;
 mod selection;
@@ -38,6 +39,7 @@ pub use ports::{PortChoice, worker_address};
 pub use preference::{Preference, PreferenceMachine, RegionMetrics};
 pub use probe::Probe;
 pub use probing::{ProbedTunnel, Probing};
+pub use reachability::{Inbound, Reachability};
 pub use selection::{TUNNELS_PER_REGION_MAX, select};
 pub use timeouts::{
     PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, REST_INTERVAL, SUSPECT_WAIT_MAX, acceptance_timeout,
@@ -134,8 +136,10 @@ pub struct TunnelStatus {
     pub node: NodeName,
     /// The region of the peer.
     pub region: RegionName,
-    /// The address at which the peer is dialled.
+    /// The address at which the peer is dialled, or the mapping of its control port.
     pub address: SocketAddr,
+    /// Whether the peer can only dial out.
+    pub is_dial_only: bool,
     /// Why there is no tunnel, if there is none.
     pub reason: Option<String>,
     /// Whether the peer has not responded to the last attempt to open a tunnel.

@@ -4,6 +4,7 @@ mod backlog;
 mod congestion;
 mod detour_socket;
 mod detours;
+mod dialled_ids;
 mod endpoint;
 mod gauges;
 mod limiter;
@@ -21,7 +22,7 @@ pub use backlog::{AbortedStreamCount, Backlog, WatchedBody};
 pub use congestion::Congestion;
 pub use detour_socket::DetourSocket;
 pub use detours::{Detours, EchoEvent};
-pub use endpoint::{EndpointError, MeshPort, RequestAcceptor, bind, bind_spare};
+pub use endpoint::{EndpointError, MeshPort, RequestAcceptor, bind, bind_spare, send_from_new_port};
 pub use paths::{PathGuard, PathSummary, Paths};
 pub use peering::{
     CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,

@@ -10,6 +10,7 @@ use graticule_node_link::tunnel::{
     self, Backlog, DetourSocket, Dial, PathGuard, PeeringError, Renewal, RequestAcceptor, Session,
     TunnelPurpose,
 };
+use graticule_node_mesh::detour::NodeId;
 use graticule_node_mesh::mesh::{DialBackoff, PortChoice};
 use graticule_node_mesh::packet_size::searched_bytes_max;
 use graticule_node_proxy::gateway::Gateway;
@@ -201,6 +202,14 @@ impl WorkerEndpoint {
         ports: PortChoice,
     ) -> Result<(Connection, PeerIdentity), PeeringError> {
         let target = &tunnel.target;
+        // A dial-only peer opens the way only between the usual ports.
+        let is_dial_only = self
+            .shared
+            .detours
+            .routes()
+            .neighbour(NodeId::of(&target.node))
+            .is_some_and(|peer| peer.is_dial_only);
+        let ports = if is_dial_only { PortChoice::default() } else { ports };
         let mesh = MeshAddress { base: target.base, workers: target.workers };
         let dial = Dial {
             address: ports

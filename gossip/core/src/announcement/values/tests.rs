@@ -34,6 +34,7 @@ fn announcement() -> impl Strategy<Value = Announcement> {
                 has_tokens: fleet_version % 3 == 1,
                 shares_buckets: fleet_version % 5 == 1,
                 keeps_copies: fleet_version % 7 == 1,
+                is_dial_only: fleet_version % 11 == 1,
             }
         },
     )

@@ -45,6 +45,8 @@ pub struct MemberStatus {
     pub reach: Reach,
     /// Whether gossip says that it is draining, or has left after a drain.
     pub has_drained: bool,
+    /// Whether it can only dial out. It gets no vote then, because it reaches some voters only through others.
+    pub is_dial_only: bool,
 }
 
 /// The state of the tunnel to a member.
@@ -195,7 +197,10 @@ impl Succession {
             let has_drained = member.is_some_and(|member| member.has_drained);
             voters.push(Voter { id, node, region, presence, has_drained, silence });
         }
-        let reachable = membership.members.iter().filter(|(_, member)| member.reach != Reach::Unreachable);
+        let reachable = membership
+            .members
+            .iter()
+            .filter(|(_, member)| member.reach != Reach::Unreachable && !member.is_dial_only);
         let spares = reachable.filter_map(|(node, member)| {
             let id = eligible_id(node, announced(node)?, catalogue)?;
             let stable_for = self.spare_since.get(&id).map_or(Duration::ZERO, |since| now.since(*since));

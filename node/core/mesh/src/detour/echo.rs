@@ -23,9 +23,15 @@ pub struct Echo {
 pub enum EchoKind {
     Ping = 3,
     Pong = 4,
+    /// Tests whether a node can be dialled. It gets no response, and only its token counts.
+    Knock = 7,
 }
 
 impl Echo {
+    pub fn knock(token: u64) -> Self {
+        Self { kind: EchoKind::Knock, token, target: NodeId::default(), in_use: None, tested_bytes: 0 }
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let (cause, rtt) = self.in_use.map_or((0, Duration::ZERO), |(cause, rtt)| (cause as u8, rtt));
         let rtt_ms = rtt.min(RTT_MAX).as_millis() as u16;
@@ -51,7 +57,9 @@ impl Echo {
         let rtt = Duration::from_millis(u16::from_be_bytes(*rtt_ms).into()).min(RTT_MAX);
         let cause = DetourCause::ALL.into_iter().find(|known| *known as u8 == cause);
         Some(Self {
-            kind: [EchoKind::Ping, EchoKind::Pong].into_iter().find(|known| *known as u8 == kind)?,
+            kind: [EchoKind::Ping, EchoKind::Pong, EchoKind::Knock]
+                .into_iter()
+                .find(|known| *known as u8 == kind)?,
             token: u64::from_be_bytes(*rest.first_chunk()?),
             target: NodeId(u32::from_be_bytes(*target)),
             in_use: cause.map(|cause| (cause, rtt)),

@@ -46,11 +46,12 @@ impl fmt::Debug for HopKey {
     }
 }
 
-/// Which half of a detour a datagram is on.
+/// Which half of a detour a datagram is on. A greeting has only one leg.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leg {
     ToForwarder { destination: NodeId },
     FromForwarder { forwarder: NodeId },
+    Greeting { destination: NodeId },
 }
 
 /// The header. Endpoints are numbered like their ports: 0 is for control, and the workers follow.
@@ -68,6 +69,7 @@ impl Envelope {
         let (kind, other) = match self.leg {
             Leg::ToForwarder { destination } => (TO_FORWARDER, destination),
             Leg::FromForwarder { forwarder } => (FROM_FORWARDER, forwarder),
+            Leg::Greeting { destination } => (GREETING, destination),
         };
         let start = out.len();
         out.extend_from_slice(&[kind, key.hint, self.source_endpoint, self.destination_endpoint]);
@@ -92,6 +94,7 @@ impl Envelope {
         let (leg, sender) = match kind {
             TO_FORWARDER => (Leg::ToForwarder { destination: other }, source),
             FROM_FORWARDER => (Leg::FromForwarder { forwarder: other }, other),
+            GREETING => (Leg::Greeting { destination: other }, source),
             _ => return None,
         };
         // Compared as numbers, which takes the same time for any difference.
@@ -116,3 +119,5 @@ const FIELDS_BYTES: usize = 12;
 const TAG_BYTES: usize = 8;
 const TO_FORWARDER: u8 = 1;
 const FROM_FORWARDER: u8 = 2;
+/// Echoes and halves have the numbers in between.
+const GREETING: u8 = 8;

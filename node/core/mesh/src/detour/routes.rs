@@ -1,4 +1,4 @@
-//! Decides for each datagram whether it takes a detour, and what becomes of one that has arrived in an envelope.
+//! Decides for each datagram whether it takes a detour or goes to a mapping, and what becomes of one that has arrived in an envelope.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -8,7 +8,7 @@ use graticule_gossip_core::{MeshAddress, NodeName};
 
 use super::envelope::{Envelope, Leg};
 use super::halves::{SPLIT_BYTES_MAX, is_half};
-use super::{Echo, EchoKind, HopKey, NodeId, is_quic};
+use super::{Echo, EchoKind, HopKey, Mapping, NodeId, is_quic};
 
 /// What a node knows about the paths to all others. It is replaced as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,6 +18,10 @@ pub struct Routes {
     neighbours: BTreeMap<NodeId, Option<Neighbour>>,
     /// The peers that are reached by a detour, by their control address.
     detoured: BTreeMap<SocketAddr, NodeId>,
+    /// The mappings of dial-only peers, by the address at which QUIC knows their endpoint.
+    mappings: BTreeMap<SocketAddr, Vec<Mapping>>,
+    /// That address, by the own endpoint and the address of a mapping.
+    sources: BTreeMap<(u8, SocketAddr), SocketAddr>,
     forwarded_bytes_per_second_max: u64,
 }
 
@@ -35,6 +39,10 @@ pub struct Neighbour {
     pub is_cut_off: bool,
     /// The largest payload that this detour is known to carry.
     pub whole_bytes_max: u16,
+    pub is_dial_only: bool,
+    /// See [`DialOnlyPeers::is_new`](super::DialOnlyPeers::is_new).
+    pub is_new: bool,
+    pub mappings: Vec<Mapping>,
 }
 
 /// The next hop of a datagram on a detour.
@@ -57,6 +65,10 @@ pub enum Arrival<'r, 'd> {
     Ping { echo: Echo, detour: Option<(NodeId, NodeId)> },
     /// A pong, with its source and its forwarder like a ping.
     Pong { echo: Echo, detour: Option<(NodeId, NodeId)> },
+    /// A knock that this node may have asked for.
+    Knock { token: u64 },
+    /// A greeting from an endpoint of a dial-only peer to one of this node.
+    Greeting { peer: NodeId, peer_endpoint: u8, own_endpoint: u8, sent_micros: u64 },
 }
 
 impl Routes {
@@ -78,7 +90,45 @@ impl Routes {
         let known = neighbours.iter().filter_map(|(id, neighbour)| Some((*id, neighbour.as_ref()?)));
         let detoured = known.filter(|(_, neighbour)| neighbour.via.is_some());
         let detoured = detoured.map(|(id, neighbour)| (neighbour.address.base, id)).collect();
-        Self { own, neighbours, detoured, forwarded_bytes_per_second_max }
+        let mut mappings = BTreeMap::<_, Vec<_>>::new();
+        let mut sources = BTreeMap::new();
+        for neighbour in neighbours.values().flatten() {
+            for mapping in &neighbour.mappings {
+                let Some(address) = neighbour.endpoint(mapping.peer_endpoint) else { continue };
+                mappings.entry(address).or_default().push(*mapping);
+                sources.insert((mapping.own_endpoint, canonical(mapping.address)), address);
+            }
+        }
+        Self { own, neighbours, detoured, mappings, sources, forwarded_bytes_per_second_max }
+    }
+
+    pub fn has_dial_only_peers(&self) -> bool {
+        self.neighbours.values().flatten().any(|neighbour| neighbour.is_dial_only)
+    }
+
+    /// Returns where the endpoint with the number `endpoint` sends datagrams for `destination`, if not there.
+    pub fn mapping(&self, endpoint: u8, destination: SocketAddr) -> Option<Mapping> {
+        self.nearest_mapping(endpoint, destination).filter(|mapping| mapping.own_endpoint == endpoint)
+    }
+
+    /// The same for a forwarded datagram, which may leave through another endpoint, because nothing returns to its source.
+    pub fn nearest_mapping(&self, endpoint: u8, destination: SocketAddr) -> Option<Mapping> {
+        let mappings = self.mappings.get(&canonical(destination))?;
+        mappings.iter().copied().min_by_key(|mapping| mapping.own_endpoint != endpoint)
+    }
+
+    /// Returns the address by which QUIC knows the sender of a datagram that has come `from` a mapping.
+    pub fn source(&self, endpoint: u8, from: SocketAddr) -> Option<SocketAddr> {
+        self.sources.get(&(endpoint, canonical(from))).copied()
+    }
+
+    /// Returns a greeting between the endpoints with these numbers; `None` without a key.
+    pub fn greeting(&self, peer: NodeId, from: u8, to: u8, sent_micros: u64) -> Option<Vec<u8>> {
+        let leg = Leg::Greeting { destination: peer };
+        let envelope = Envelope { leg, source: self.own, source_endpoint: from, destination_endpoint: to };
+        let mut datagram = Vec::new();
+        envelope.seal(self.neighbour(peer)?.keys.first()?, &sent_micros.to_be_bytes(), &mut datagram);
+        Some(datagram)
     }
 
     pub fn has_detours(&self) -> bool {
@@ -165,7 +215,7 @@ impl Routes {
             Leg::ToForwarder { .. } if self.forwarded_bytes_per_second_max == 0 => None,
             // The destination's own detour is not taken, so there is at most one node in between.
             Leg::ToForwarder { destination } => {
-                let neighbour = self.neighbour(destination)?;
+                let neighbour = self.neighbour(destination).filter(|neighbour| !neighbour.is_new)?;
                 let hop = Hop {
                     address: neighbour.endpoint(envelope.destination_endpoint)?,
                     envelope: Envelope { leg: Leg::FromForwarder { forwarder: self.own }, ..envelope },
@@ -181,6 +231,12 @@ impl Routes {
             Leg::FromForwarder { forwarder } => {
                 self.echo(Echo::decode(payload)?, Some((envelope.source, forwarder)))
             }
+            Leg::Greeting { destination } => (destination == self.own).then_some(Arrival::Greeting {
+                peer: envelope.source,
+                peer_endpoint: envelope.source_endpoint,
+                own_endpoint: envelope.destination_endpoint,
+                sent_micros: u64::from_be_bytes(*payload.first_chunk()?),
+            }),
         }
     }
 
@@ -188,11 +244,18 @@ impl Routes {
         match echo.kind {
             EchoKind::Ping => (echo.target == self.own).then_some(Arrival::Ping { echo, detour }),
             EchoKind::Pong => Some(Arrival::Pong { echo, detour }),
+            EchoKind::Knock => Some(Arrival::Knock { token: echo.token }),
         }
     }
 }
 
 impl Neighbour {
+    /// Returns the endpoint that this node's endpoint with this number pings: the same, or one that it has a mapping to.
+    pub fn pinged_endpoint(&self, number: u8) -> Option<SocketAddr> {
+        let mapping = self.mappings.iter().find(|mapping| mapping.own_endpoint == number);
+        self.endpoint(mapping.map_or(number, |mapping| mapping.peer_endpoint))
+    }
+
     /// Returns `None` if the node has no endpoint with this number.
     pub fn endpoint(&self, number: u8) -> Option<SocketAddr> {
         let MeshAddress { base, workers } = self.address;

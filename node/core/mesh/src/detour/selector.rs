@@ -69,6 +69,8 @@ pub struct Standing {
     pub has_request_trouble: bool,
     /// The number of workers that both nodes have.
     pub workers: u8,
+    /// Whether both nodes are dial-only and on different networks, so that a detour is permanent.
+    pub lacks_direct_path: bool,
 }
 
 /// A ping to send.
@@ -358,6 +360,7 @@ impl PathSelector {
             Some(since) if now.since(since) < FIRST_INTERVAL * 2 => FIRST_INTERVAL,
             Some(_) if now >= self.searching_until => SLOW_INTERVAL,
             None if self.detour.is_none() && self.challenger.is_none() => return None,
+            None if self.standing.lacks_direct_path && self.challenger.is_none() => SLOW_INTERVAL,
             _ => INTERVAL,
         };
         Some(self.pinged_at + interval)

@@ -64,8 +64,10 @@ impl Replacements {
             let Some(successor) = gossip.member(node).filter(|member| member.alive) else { continue };
             let free =
                 absent.iter().copied().filter(|&(old, _)| since(old).is_some() || !taken.contains(old));
-            let candidates =
-                free.filter_map(|(old, entry)| Some((old, wait_for(entry, &successor.announcement)?)));
+            let candidates = free.filter_map(|(old, entry)| {
+                let was_dial_only = gossip.member(old).map(|old| old.announcement.is_dial_only);
+                Some((old, wait_for(entry, was_dial_only, &successor.announcement)?))
+            });
             let best = candidates.min_by_key(|&(old, wait)| (wait, since(old).is_none()));
             let Some((old, wait)) = best else { continue };
             let since = since(old).unwrap_or(now);
@@ -95,13 +97,15 @@ impl Replacements {
 }
 
 /// Returns how long an absent member must stay away to count as replaced by `successor`, or `None` if it never does.
-fn wait_for(old: &Entry, successor: &Announcement) -> Option<Duration> {
+/// `was_dial_only` is unknown once gossip has dropped the member.
+fn wait_for(old: &Entry, was_dial_only: Option<bool>, successor: &Announcement) -> Option<Duration> {
     let (Standing::Member(details) | Standing::Left(details)) = &old.standing else { return None };
     if details.region != successor.region || successor.generation <= old.generation {
         return None;
     }
-    if details.mesh.base == successor.mesh.base {
-        return Some(Duration::ZERO);
+    // Machines at different sites can have the same private address.
+    if details.mesh.base == successor.mesh.base && was_dial_only != Some(true) && !successor.is_dial_only {
+        return Some(if was_dial_only.is_some() { Duration::ZERO } else { DETECTION_WAIT });
     }
     let is_younger = successor.generation.0 - old.generation.0 >= AGE_DIFFERENCE_MS_MIN;
     (is_younger && matches!(old.standing, Standing::Left(_))).then_some(RESTART_WAIT)
@@ -111,6 +115,8 @@ fn wait_for(old: &Entry, successor: &Announcement) -> Option<Duration> {
 const OVERLAP_MAX: Duration = Duration::from_mins(10);
 /// A node that is back within this time has only restarted.
 const RESTART_WAIT: Duration = Duration::from_mins(1);
+/// A new node finds out within this time whether it is dial-only.
+const DETECTION_WAIT: Duration = Duration::from_secs(10);
 /// Nodes that start together do not replace each other.
 const AGE_DIFFERENCE_MS_MIN: u64 = 10_000;
 

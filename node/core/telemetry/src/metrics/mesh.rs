@@ -1,6 +1,7 @@
 //! Metrics of other nodes and regions, as this node sees them.
 
 use graticule_gossip_core::{MemberState, View};
+use graticule_node_mesh::detour::DetourCause;
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_routing::decide::Snapshot;
 
@@ -25,10 +26,14 @@ pub fn write_mesh(snapshot: &Snapshot, view: &View, tunnels: &[TunnelStatus], pa
             page.sample(&labels, rtt.as_secs_f64());
         }
     }
-    page.gauges("graticule_peer_detoured", "1 if the tunnels to a peer pass through a third node.");
+    page.gauges(
+        "graticule_peer_detoured",
+        "1 if the tunnels to a peer avoid a faulty path through a third node.",
+    );
     for tunnel in tunnels {
         let labels = [("peer", tunnel.node.as_str()), ("region", tunnel.region.as_str())];
-        page.sample(&labels, f64::from(tunnel.detour.is_some()));
+        let avoids_fault = tunnel.detour.as_ref().is_some_and(|detour| detour.cause != DetourCause::DialOnly);
+        page.sample(&labels, f64::from(avoids_fault));
     }
 }
 

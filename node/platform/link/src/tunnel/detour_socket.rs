@@ -1,5 +1,6 @@
 //! The socket below a QUIC endpoint of a node. It sends datagrams over detours, unwraps those that arrive over one,
-//! forwards those of other nodes, and responds to pings.
+//! forwards those of other nodes, and responds to pings. It also exchanges the addresses of dial-only peers with
+//! their mappings.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
@@ -11,7 +12,9 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures_util::task::AtomicWaker;
-use graticule_node_mesh::detour::{Arrival, ENVELOPE_BYTES, Echo, Halves, NodeId, Routes, is_quic, split};
+use graticule_node_mesh::detour::{
+    Arrival, ENVELOPE_BYTES, Echo, Greeting, Halves, Mapping, NodeId, Routes, is_alias, is_quic, split,
+};
 use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
 use graticule_node_runtime::world::Clock;
 use parking_lot::Mutex;
@@ -19,7 +22,8 @@ use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
 
-use super::detours::{Detours, EchoEvent, Pinger, in_family_of};
+use super::detours::{Detours, EchoEvent, MeshSocket, in_family_of};
+use super::dialled_ids::DialledIds;
 
 /// The socket of one endpoint.
 #[derive(Debug)]
@@ -35,6 +39,7 @@ pub struct DetourSocket {
     unwrapped: Mutex<VecDeque<Batch>>,
     has_unwrapped: AtomicBool,
     halves: Mutex<Halves>,
+    dialled_ids: DialledIds,
     spare: OnceLock<Arc<Self>>,
     /// Present if this is the socket of a spare port.
     handover: Option<Handover>,
@@ -72,6 +77,7 @@ impl DetourSocket {
             unwrapped: Mutex::default(),
             has_unwrapped: AtomicBool::new(false),
             halves: Mutex::default(),
+            dialled_ids: DialledIds::default(),
             spare: OnceLock::new(),
             handover: None,
         })
@@ -123,9 +129,51 @@ impl DetourSocket {
         segment_size: Option<usize>,
         ecn: Option<EcnCodepoint>,
     ) -> io::Result<()> {
-        let destination = in_family_of(self.local, destination);
         let segment_size = segment_size.filter(|size| *size < contents.len());
-        self.socket.try_send(&Transmit { destination, ecn, contents, segment_size, src_ip: None })
+        let transmit = Transmit { destination, ecn, contents, segment_size, src_ip: None };
+        self.send_directly(&self.detours.routes(), &transmit)
+    }
+
+    /// Sends datagrams without a detour. Those for a dial-only peer go to its mapping, and are lost while it has none.
+    fn send_directly(&self, routes: &Routes, transmit: &Transmit<'_>) -> io::Result<()> {
+        match routes.mapping(self.endpoint, transmit.destination) {
+            Some(mapping) => {
+                self.dialled_ids.record(transmit.contents);
+                self.transmit(&to_mapping(transmit, mapping))
+            }
+            None if is_alias(transmit.destination) => Ok(()),
+            None => self.transmit(transmit),
+        }
+    }
+
+    fn transmit(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        self.socket
+            .try_send(&Transmit { destination: in_family_of(self.local, transmit.destination), ..*transmit })
+    }
+
+    /// A forwarder has no queue: what the kernel does not take is lost, as in a router.
+    fn forward(&self, routes: &Routes, batch: &Batch) {
+        let Batch { meta, contents } = batch;
+        let Some(mapping) = routes.nearest_mapping(self.endpoint, meta.addr) else {
+            let _ = self.send_batch(batch);
+            return;
+        };
+        let segment_size = (meta.stride < contents.len()).then_some(meta.stride);
+        let transmit =
+            Transmit { destination: meta.addr, ecn: meta.ecn, contents, segment_size, src_ip: None };
+        if let Some(socket) = self.detours.socket(mapping.own_endpoint) {
+            socket.send_as_is(&to_mapping(&transmit, mapping));
+        }
+    }
+
+    /// Returns the address by which QUIC knows the sender of a datagram that has come directly.
+    fn source(&self, routes: &Routes, datagram: &[u8], from: SocketAddr) -> SocketAddr {
+        match routes.source(self.endpoint, from) {
+            Some(source) if !self.dialled_ids.is_inbound_handshake(datagram) => {
+                in_family_of(self.local, source)
+            }
+            _ => from,
+        }
     }
 
     fn send_batch(&self, Batch { meta, contents }: &Batch) -> io::Result<()> {
@@ -136,8 +184,8 @@ impl DetourSocket {
         self.socket.max_transmit_segments().min(SENT_SEGMENTS_MAX)
     }
 
-    #[cold]
-    fn send_with_detours(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+    #[inline(never)]
+    fn send_with_routes(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let routes = self.detours.routes();
         let hop = match self.handover {
             None => routes.departure(self.endpoint, transmit.destination),
@@ -148,7 +196,7 @@ impl DetourSocket {
             Some(_) => None,
         };
         let Some(hop) = hop else {
-            return self.socket.try_send(transmit);
+            return self.send_directly(&routes, transmit);
         };
         let payload_bytes = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
         let payloads = transmit.contents.chunks(payload_bytes);
@@ -179,7 +227,8 @@ impl DetourSocket {
         let sent_segments_max = self.sent_segments_max();
         for datagram in received.chunks(meta.stride.max(1)) {
             if is_quic(datagram) {
-                batch_for(&mut unwrapped, *meta, datagram.len(), received_segments_max)
+                let meta = RecvMeta { addr: self.source(&routes, datagram, meta.addr), ..*meta };
+                batch_for(&mut unwrapped, meta, datagram.len(), received_segments_max)
                     .extend_from_slice(datagram);
                 continue;
             }
@@ -222,13 +271,22 @@ impl DetourSocket {
                         None => self.detours.report_unauthenticated(event),
                     }
                 }
-                None => {}
+                Some(Arrival::Knock { token }) => {
+                    self.detours.report_unauthenticated(EchoEvent::Knock { token });
+                }
+                Some(Arrival::Greeting { peer, peer_endpoint, own_endpoint, sent_micros })
+                    if own_endpoint == self.endpoint && self.handover.is_none() =>
+                {
+                    let mapping =
+                        Mapping { own_endpoint, peer_endpoint, address: meta.addr, own_ip: meta.dst_ip };
+                    self.detours.report(EchoEvent::Greeting(Greeting { peer, sent_micros, mapping }));
+                }
+                Some(Arrival::Greeting { .. }) | None => {}
             }
         }
         self.has_unwrapped.store(!unwrapped.is_empty(), Relaxed);
         for batch in &forwarded {
-            // A forwarder has no queue: what the kernel does not take is lost, as in a router.
-            let _ = self.send_batch(batch);
+            self.forward(&routes, batch);
         }
     }
 
@@ -268,17 +326,25 @@ impl DetourSocket {
     }
 }
 
-impl Pinger for DetourSocket {
+impl MeshSocket for DetourSocket {
     fn ping(&self, echo: &Echo, via: Option<NodeId>) {
         let routes = self.detours.routes();
         if let Some(via) = via {
             self.send_through(&routes, via, echo.target, echo);
         } else if let Some(address) =
-            routes.neighbour(echo.target).and_then(|target| target.endpoint(self.endpoint))
+            routes.neighbour(echo.target).and_then(|target| target.pinged_endpoint(self.endpoint))
         {
             let _ = self.send(address, &echo.encode(), None, None);
         }
     }
+
+    fn send_as_is(&self, transmit: &Transmit<'_>) {
+        let _ = self.transmit(transmit);
+    }
+}
+
+fn to_mapping<'t>(transmit: &Transmit<'t>, mapping: Mapping) -> Transmit<'t> {
+    Transmit { destination: mapping.address, src_ip: mapping.own_ip, ..*transmit }
 }
 
 /// Returns whether a datagram of QUIC belongs to an established connection.
@@ -313,8 +379,8 @@ impl AsyncUdpSocket for DetourSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if self.detours.has_detours() {
-            self.send_with_detours(transmit)
+        if self.detours.has_detours() || self.detours.has_dial_only_peers() {
+            self.send_with_routes(transmit)
         } else {
             self.socket.try_send(transmit)
         }
@@ -339,6 +405,8 @@ impl AsyncUdpSocket for DetourSocket {
             if !received.chunks(meta.stride.max(1)).all(is_quic) {
                 self.sort_out(received, meta);
                 meta.len = 0;
+            } else if self.detours.has_dial_only_peers() {
+                meta.addr = self.source(&self.detours.routes(), received, meta.addr);
             }
         }
         Poll::Ready(Ok(count))

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use graticule_node_atomics::Moment;
-use graticule_node_mesh::detour::{DetourCause, Echo, NodeId, Routes};
+use graticule_node_mesh::detour::{DetourCause, Echo, Greeting, NodeId, Routes};
 use parking_lot::Mutex;
+use quinn::udp::Transmit;
 use tokio::sync::mpsc;
 
 /// The control runtime sets the routes, and the endpoints follow them.
@@ -19,17 +20,19 @@ pub struct Detours {
     routes: ArcSwap<Routes>,
     /// Spares a healthy node the look at the routes.
     is_in_use: AtomicBool,
+    /// The same for mappings. It stays set, because old tunnels may still send to an alias.
+    has_dial_only_peers: AtomicBool,
     /// Control tunnels and pings have their own allowance, so that downloads cannot make peers seem dead.
     allowances: [Allowance; 2],
     forwarded_bytes: AtomicU64,
     dropped_bytes: AtomicU64,
     /// The sockets of the endpoints, by their numbers.
-    sockets: Mutex<BTreeMap<u8, Weak<dyn Pinger>>>,
+    sockets: ArcSwap<BTreeMap<u8, Weak<dyn MeshSocket>>>,
     events: mpsc::Sender<EchoEvent>,
     receiver: Mutex<Option<mpsc::Receiver<EchoEvent>>>,
 }
 
-/// What an endpoint has learned from an echo.
+/// What an endpoint has learned from an echo or a greeting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EchoEvent {
     Pong {
@@ -50,12 +53,19 @@ pub enum EchoEvent {
         cause: DetourCause,
         rtt: Duration,
     },
+    Knock {
+        token: u64,
+    },
+    Greeting(Greeting),
 }
 
 /// The socket of an endpoint.
-pub(super) trait Pinger: Send + Sync {
+pub(super) trait MeshSocket: Send + Sync {
     /// Sends a ping to the target's endpoint with the same number, directly or through the node `via`.
     fn ping(&self, echo: &Echo, via: Option<NodeId>);
+
+    /// Sends datagrams to their destination, whatever the routes say. What the kernel does not take is lost.
+    fn send_as_is(&self, transmit: &Transmit<'_>);
 }
 
 /// A rate limit on bytes. It holds the time at which everything that has passed is paid for, in nanoseconds.
@@ -68,10 +78,11 @@ impl Default for Detours {
         Self {
             routes: ArcSwap::default(),
             is_in_use: AtomicBool::new(false),
+            has_dial_only_peers: AtomicBool::new(false),
             allowances: Default::default(),
             forwarded_bytes: AtomicU64::new(0),
             dropped_bytes: AtomicU64::new(0),
-            sockets: Mutex::default(),
+            sockets: ArcSwap::default(),
             events,
             receiver: Mutex::new(Some(receiver)),
         }
@@ -81,6 +92,7 @@ impl Default for Detours {
 impl Detours {
     pub fn set_routes(&self, routes: Routes) {
         let has_detours = routes.has_detours();
+        self.has_dial_only_peers.fetch_or(routes.has_dial_only_peers(), Relaxed);
         self.routes.store(Arc::new(routes));
         self.is_in_use.store(has_detours, Relaxed);
     }
@@ -91,19 +103,39 @@ impl Detours {
 
     /// Sends a ping between the endpoints with the number `endpoint`, directly or through the node `via`.
     pub fn ping(&self, endpoint: u8, echo: &Echo, via: Option<NodeId>) {
-        let socket = self.sockets.lock().get(&endpoint).and_then(Weak::upgrade);
-        if let Some(socket) = socket {
+        if let Some(socket) = self.socket(endpoint) {
             socket.ping(echo, via);
         }
     }
 
-    /// Returns how many workers have bound their ports.
-    pub fn workers(&self) -> u8 {
-        self.sockets.lock().last_key_value().map_or(0, |(endpoint, _)| *endpoint)
+    /// Sends a datagram from the endpoint with the number `endpoint` straight to `destination`.
+    pub fn send(&self, endpoint: u8, destination: SocketAddr, contents: &[u8]) {
+        if let Some(socket) = self.socket(endpoint) {
+            socket.send_as_is(&Transmit {
+                destination,
+                ecn: None,
+                contents,
+                segment_size: None,
+                src_ip: None,
+            });
+        }
     }
 
-    pub(super) fn register(&self, endpoint: u8, socket: Weak<dyn Pinger>) {
-        self.sockets.lock().insert(endpoint, socket);
+    pub(super) fn socket(&self, endpoint: u8) -> Option<Arc<dyn MeshSocket>> {
+        self.sockets.load().get(&endpoint)?.upgrade()
+    }
+
+    /// Returns how many workers have bound their ports.
+    pub fn workers(&self) -> u8 {
+        self.sockets.load().last_key_value().map_or(0, |(endpoint, _)| *endpoint)
+    }
+
+    pub(super) fn register(&self, endpoint: u8, socket: &Weak<dyn MeshSocket>) {
+        self.sockets.rcu(|sockets| {
+            let mut sockets = BTreeMap::clone(sockets);
+            sockets.insert(endpoint, Weak::clone(socket));
+            sockets
+        });
     }
 
     /// Returns the events to the first caller.
@@ -124,6 +156,11 @@ impl Detours {
     #[inline]
     pub(super) fn has_detours(&self) -> bool {
         self.is_in_use.load(Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn has_dial_only_peers(&self) -> bool {
+        self.has_dial_only_peers.load(Relaxed)
     }
 
     /// An event that finds the queue full is lost, like its datagram could have been.

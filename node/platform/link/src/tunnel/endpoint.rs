@@ -1,17 +1,20 @@
 //! Binds QUIC endpoints, which accept and dial on the same UDP port.
 
+use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
 use graticule_node_runtime::world::{Net, World};
 use graticule_node_tls::identity::TunnelSecret;
+use quinn::udp::Transmit;
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use rand::Rng;
 
+use super::detours::{MeshSocket, in_family_of};
 use super::transport::{TransportSettings, TunnelPurpose, transport};
 use super::{Congestion, DetourSocket, Detours};
 
@@ -74,7 +77,8 @@ impl MeshPort<'_> {
             DetourSocket::new(socket, number, Arc::clone(detours), Arc::clone(&world.clock))
                 .map_err(failed)?,
         );
-        detours.register(number, Arc::<DetourSocket>::downgrade(&socket));
+        let registered: Weak<dyn MeshSocket> = Arc::<DetourSocket>::downgrade(&socket);
+        detours.register(number, &registered);
         let endpoint = start(world, Arc::<DetourSocket>::clone(&socket), address, server, secret, carries)
             .map_err(failed)?;
         Ok((endpoint, socket))
@@ -89,6 +93,21 @@ pub fn bind_spare(world: &World, usual: &DetourSocket, secret: &TunnelSecret) ->
         usual.add_spare(socket, HashedConnectionIdGenerator::from_key(secret.connection_id_key(port)))?;
     let config = config(world, secret, port, true);
     Endpoint::new_with_abstract_socket(config, None, socket, Arc::new(TokioRuntime))
+}
+
+/// Sends a datagram from a free port of `own_ip`, to which no NAT or firewall has seen the receiver send anything.
+pub async fn send_from_new_port(
+    world: &World,
+    own_ip: IpAddr,
+    destination: SocketAddr,
+    contents: &[u8],
+) -> io::Result<()> {
+    let local = SocketAddr::new(own_ip, 0);
+    let socket = world.net.bind_udp(local)?;
+    let mut poller = Arc::clone(&socket).create_io_poller();
+    poll_fn(|context| poller.as_mut().poll_writable(context)).await?;
+    let destination = in_family_of(local, destination);
+    socket.try_send(&Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None })
 }
 
 fn start(

@@ -35,6 +35,7 @@ struct Fleet {
     committed: BTreeMap<u64, Bytes>,
     replacements: usize,
     has_earlier_release: bool,
+    dial_only: &'static [&'static str],
 }
 
 impl Fleet {
@@ -67,6 +68,7 @@ impl Fleet {
             committed: BTreeMap::new(),
             replacements: 0,
             has_earlier_release: false,
+            dial_only: &[],
         };
         fleet.run(3_000);
         fleet
@@ -87,7 +89,11 @@ impl Fleet {
         let members = self.hosts.iter().zip(NAMES).map(|(host, name)| {
             let reach = if host.side == self.hosts[at].side { Reach::Connected } else { Reach::Unreachable };
             let has_drained = host.succession.is_leaving();
-            (node(name), MemberStatus { region: name[..2].parse().unwrap(), reach, has_drained })
+            let is_dial_only = self.dial_only.contains(&name);
+            (
+                node(name),
+                MemberStatus { region: name[..2].parse().unwrap(), reach, has_drained, is_dial_only },
+            )
         });
         Membership {
             members: members.collect(),
@@ -334,4 +340,12 @@ fn selection_is_safe_under_random_partitions_and_ends_with_a_voter_in_each_regio
 
 fn runs() -> u64 {
     std::env::var("GRATICULE_HISTORY_RUNS").ok().and_then(|runs| runs.parse().ok()).unwrap_or(12)
+}
+
+#[test]
+fn dial_only_nodes_get_no_vote() {
+    let mut fleet = Fleet::new(1, 1, Some(VoterCount::Automatic), "");
+    fleet.dial_only = &["eu-1", "eu-2", "us-1"];
+    fleet.run(90_000);
+    assert_eq!(fleet.voters(), ["ap-1", "ap-2", "us-2"]);
 }

@@ -30,6 +30,9 @@ fn routes(own: u8, rate: u64) -> Routes {
         via: (own + other == 4).then(|| id(2)),
         is_cut_off: own == 1,
         whole_bytes_max: 1_200,
+        is_dial_only: false,
+        is_new: false,
+        mappings: Vec::new(),
     };
     Routes::new(&name(own), (1..=3).filter(|other| *other != own).map(neighbour), rate)
 }
@@ -69,6 +72,34 @@ fn only_the_ports_of_the_detoured_peer_take_the_detour_and_a_worker_forwards() {
     assert_eq!(hop(at(3, 7402)), hop(at(3, 7400)));
     assert_eq!(hop("[::ffff:192.0.2.3]:7401".parse().unwrap()), hop(at(3, 7400)));
     assert_eq!([at(3, 7399), at(3, 7403), at(2, 7400), at(4, 7400)].map(hop), [None; 4]);
+}
+
+#[test]
+fn greeting_counts_only_unchanged_and_at_its_destination() {
+    let mut greeting = routes(1, 1).greeting(id(2), 2, 1, 77).unwrap();
+    let [second, third] = [2, 3].map(|own| routes(own, 1));
+    let Some(Arrival::Greeting { peer, peer_endpoint, own_endpoint, sent_micros }) =
+        second.arrival(&greeting)
+    else {
+        panic!("no greeting")
+    };
+    assert_eq!((peer, peer_endpoint, own_endpoint, sent_micros), (id(1), 2, 1, 77));
+    assert!(third.arrival(&greeting).is_none() && routes(1, 1).arrival(&greeting).is_none());
+    *greeting.last_mut().unwrap() += 1;
+    assert!(second.arrival(&greeting).is_none());
+}
+
+#[test]
+fn mapping_is_used_by_its_own_endpoint_and_by_others_only_to_forward() {
+    let mapping = Mapping { own_endpoint: 2, peer_endpoint: 1, address: at(9, 50_000), own_ip: None };
+    let site = routes(2, 1).neighbour(id(1)).unwrap().clone();
+    let site = Neighbour { is_dial_only: true, mappings: vec![mapping], ..site };
+    assert_eq!([1, 2].map(|own| site.pinged_endpoint(own)), [Some(at(1, 7401)); 2]);
+    let routes = Routes::new(&name(2), [site], 1);
+    assert_eq!([1, 2].map(|own| routes.mapping(own, at(1, 7401))), [None, Some(mapping)]);
+    assert_eq!([7401, 7402].map(|port| routes.nearest_mapping(1, at(1, port))), [Some(mapping), None]);
+    let from = "[::ffff:192.0.2.9]:50000".parse().unwrap();
+    assert_eq!([1, 2].map(|own| routes.source(own, from)), [None, Some(at(1, 7401))]);
 }
 
 #[test]

@@ -23,6 +23,7 @@ struct Network {
     blocked: Vec<(Path, u8)>,
     /// The delay that the tunnels add to the path that they take.
     queue_ms: u64,
+    lacks_direct_path: bool,
     failed_steps: u64,
     cut_since: Option<Moment>,
     pings: usize,
@@ -44,6 +45,7 @@ impl Network {
             black_holes: Vec::new(),
             blocked: Vec::new(),
             queue_ms: 0,
+            lacks_direct_path: false,
             failed_steps: 0,
             cut_since: None,
             pings: 0,
@@ -88,6 +90,7 @@ impl Network {
             loss: if link == CUT { 0.0 } else { link.1 as f32 / 200.0 },
             has_request_trouble: link.1 > 0 || self.blocked.iter().any(|(blocked, _)| *blocked == path),
             workers: 2,
+            lacks_direct_path: self.lacks_direct_path,
         };
         let token = || {
             self.random =
@@ -127,6 +130,18 @@ fn cut_link_is_replaced_within_a_second_and_used_again_after_its_repair() {
     assert_eq!(network.run(600_000).detour(), Some(("ap-1", DetourCause::Broken)));
     assert!(network.direct((90, 0)).run(5_000).detour().is_some());
     assert_eq!((network.run(3_000).detour().is_some(), network.changes), (false, 2));
+}
+
+#[test]
+fn permanent_detour_costs_two_pings_a_second_and_still_follows_a_lost_forwarder() {
+    let mut network = Network::new(1);
+    network.lacks_direct_path = true;
+    network.direct(CUT).run(5_000).pings = 0;
+    assert_eq!(network.run(60_000).detour(), Some(("ap-1", DetourCause::Broken)));
+    assert!(network.pings <= 130, "{}", network.pings);
+    network.add("sa-1", 200, (400, 0));
+    network.links.insert("ap-1".parse().ok(), CUT);
+    assert_eq!(network.run(2_000).detour(), Some(("sa-1", DetourCause::Broken)));
 }
 
 #[test]

@@ -19,7 +19,8 @@ impl Observer {
         observer
     }
 
-    /// Returns the nodes that it forgets. A member is `NAME:ADDRESS:SECOND_OF_ITS_START`, perhaps with `:left` or `:dead`.
+    /// Returns the nodes that it forgets. A member is `NAME:ADDRESS:SECOND_OF_ITS_START`, perhaps with `:left`,
+    /// `:dead`, or `:cut-off` for a dead one that is dial-only.
     fn sees(&mut self, second: u64, members: &str) -> String {
         let members = members.split(' ').chain(["us-1:9:5"]).map(|text| {
             let words: Vec<_> = text.split(':').collect();
@@ -29,6 +30,7 @@ impl Observer {
             let generation = Generation(1_000 * words[2].parse::<u64>().unwrap());
             let announcement = Announcement {
                 draining: words.get(3) == Some(&"left"),
+                is_dial_only: words.get(3) == Some(&"cut-off"),
                 ..Announcement::new(node.clone(), text[..2].parse().unwrap(), generation, mesh)
             };
             (node, Member { announcement, alive: words.len() == 3 })
@@ -59,6 +61,20 @@ fn dead_node_is_replaced_only_by_one_with_its_address() {
         assert_eq!(observer.sees(second, "eu-1:1:0:dead eu-3:3:100"), "");
     }
     assert_eq!(observer.sees(100_001, "eu-1:1:0:dead eu-4:1:100001"), "eu-1");
+}
+
+#[test]
+fn private_address_of_a_dial_only_node_proves_no_replacement() {
+    let mut observer = Observer::new();
+    for second in [100, 200] {
+        assert_eq!(observer.sees(second, "eu-1:1:0:cut-off eu-3:1:100"), "");
+    }
+}
+
+#[test]
+fn node_with_the_address_of_a_long_lost_one_has_time_to_find_that_it_is_dial_only() {
+    let mut observer = Observer::new();
+    assert_eq!([2_000, 2_009, 2_010].map(|second| observer.sees(second, "eu-3:1:2000")), ["", "", "eu-1"]);
 }
 
 #[test]
