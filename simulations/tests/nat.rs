@@ -314,6 +314,24 @@ fn sites_without_a_link_between_them_are_no_problem() {
             let summaries: Vec<_> =
                 problems.iter().map(|problem| format!("{}: {}", problem.kind, problem.summary)).collect();
             assert_eq!(summaries, [""; 0], "{node}");
+            for member in fleet.call(node, &client::nodes()).await.unwrap() {
+                assert_eq!(member.dial_only, member.name.as_str() != EDGE, "{} at {node}", member.name);
+            }
+            for tunnel in fleet.call(node, &client::tunnels()).await.unwrap() {
+                let is_at_site = tunnel.node.as_str() != EDGE;
+                let is_between_sites =
+                    is_at_site && node != EDGE && !node.starts_with(tunnel.region.as_str());
+                assert_eq!(
+                    (&*tunnel.condition, tunnel.dial_only),
+                    ("usable", is_at_site),
+                    "{node}: {tunnel:?}"
+                );
+                assert_eq!(
+                    tunnel.detour_cause.as_deref(),
+                    is_between_sites.then_some("dial-only"),
+                    "{node}: {tunnel:?}"
+                );
+            }
         }
     });
 }

@@ -66,6 +66,10 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Workers", node.workers)
             .field("Generation", node.generation)
             .field("Mesh address", node.mesh)
+            .optional(
+                "Reached",
+                node.dial_only.then_some("along its outgoing connections; it dials out only"),
+            )
             .field("Listeners", joined(node.http.iter().chain(&node.https)))
             .field("Documents", &node.policy_digest)
             .part("Features", features(fleet, key))

@@ -30,6 +30,8 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
         let megabytes = traffic.bytes_per_second / 1e6;
         format!("{megabytes:.2} MB/s, {:.1} % lost, limited by {}", traffic.loss * 100.0, traffic.limit)
     });
+    let (path_label, path_level) =
+        if tunnel.avoids_fault() { ("Detour", Level::Warning) } else { ("Path", Level::Normal) };
     let ports_level = if tunnel.workers_without_tunnel == Some(0) { Level::Warning } else { Level::Error };
     Some(
         Description::default()
@@ -37,7 +39,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("To", format!("{} in {}, at {}", tunnel.node, tunnel.region, tunnel.address))
             .field("Condition", &tunnel.condition)
             .optional("Reason", tunnel.reason.as_ref())
-            .marked("Detour", tunnel.detour_shown().unwrap_or_default(), Level::Warning)
+            .marked(path_label, tunnel.path_shown().unwrap_or_default(), path_level)
             .marked("Blocked ports", joined(&tunnel.unreachable_ports), ports_level)
             .optional("Round trip", tunnel.rtt_ms.map(|rtt_ms| format!("{rtt_ms:.1} ms")))
             .optional("Probes lost", tunnel.loss.map(|loss| format!("{:.0} %", loss * 100.0)))
@@ -63,9 +65,9 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
     // Requests have far more packets than probes, and show the loss more exactly.
     let loss =
         traffic.map(|traffic| traffic.loss).or(tunnel.loss).filter(|_| tunnel.condition != "unreachable");
-    let detour = tunnel.detour_shown();
+    let path = tunnel.path_shown();
     let cause =
-        tunnel.reason.as_deref().or(detour.as_deref()).or(traffic.map(|traffic| traffic.limit.as_str()));
+        tunnel.reason.as_deref().or(path.as_deref()).or(traffic.map(|traffic| traffic.limit.as_str()));
     let cells = vec![
         Cell::text(reporter.as_str()),
         Cell::text(tunnel.node.as_str()),
@@ -77,7 +79,7 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
         Cell::optional(traffic, |traffic| Cell::number(traffic.bytes_per_second / 1e6, 2)),
         regions::load(tunnel.load),
         Cell::text(cause.unwrap_or_default())
-            .at_if(Level::Warning, detour.is_some() || cause == Some("loss")),
+            .at_if(Level::Warning, tunnel.avoids_fault() || cause == Some("loss")),
     ];
     Row::new(key, cells)
 }

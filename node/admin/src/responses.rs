@@ -1,10 +1,9 @@
 //! Builds the responses of the admin API from the node's state.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use graticule_gossip_core::{MeshAddress, NodeName};
+use graticule_gossip_core::MeshAddress;
 use graticule_node_api as api;
 use graticule_node_atomics::PeerId;
 use graticule_node_mesh::mesh::{self, Cost};
@@ -48,6 +47,7 @@ fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node
         https: if this { state.https } else { None },
         http3: if this { state.http3 } else { None },
         mesh: announcement.mesh.base,
+        dial_only: announcement.is_dial_only,
         workers: announcement.mesh.workers,
         software: announcement.software.clone(),
         fleet_version: announcement.fleet_version,
@@ -151,13 +151,14 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
         let condition = condition(&snapshot, tunnel.id);
         let (unreachable_ports, workers_without_tunnel) = (tunnel.region != state.peers.region
             && condition == "usable")
-            .then(|| blocked_workers(state, &tunnel.node, tunnel.address))
+            .then(|| blocked_workers(state, tunnel))
             .flatten()
             .unzip();
         api::Tunnel {
             node: tunnel.node.clone(),
             region: tunnel.region.clone(),
             address: tunnel.address,
+            dial_only: tunnel.is_dial_only,
             condition: condition.to_owned(),
             reason: tunnel.reason.clone(),
             silent: tunnel.reason.is_some().then_some(tunnel.is_silent),
@@ -180,15 +181,19 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
 }
 
 /// Returns the usual ports that workers have no tunnel to, and how many workers have none to another port either, for a
-/// peer of another region with its control port at `base`. Returns `None` if nothing is missing.
-fn blocked_workers(state: &AdminState, peer: &NodeName, base: SocketAddr) -> Option<(Vec<u16>, u16)> {
+/// peer of another region. Returns `None` if nothing is missing.
+fn blocked_workers(state: &AdminState, tunnel: &mesh::TunnelStatus) -> Option<(Vec<u16>, u16)> {
+    let peer = &tunnel.node;
     let workers =
         |node| state.peers.view.borrow().member(node).map_or(0, |member| member.announcement.mesh.workers);
-    let address = MeshAddress { base, workers: workers(peer) };
+    let address = MeshAddress { base: tunnel.address, workers: workers(peer) };
     let open = state.shared.paths.dialled_ports(peer);
-    let usual = (0..workers(&state.peers.node))
+    let own_workers = workers(&state.peers.node);
+    let without_tunnel = own_workers.saturating_sub(open.len() as u16);
+    // The ports of a dial-only peer are those that its NAT has chosen.
+    let usual = (0..own_workers)
+        .filter(|_| !tunnel.is_dial_only)
         .filter_map(|worker| mesh::worker_address(&state.peers.node, worker, address));
-    let without_tunnel = usual.clone().skip(open.len()).count() as u16;
     let ports: BTreeSet<_> =
         usual.map(|address| address.port()).filter(|port| !open.contains(port)).collect();
     (!ports.is_empty() || without_tunnel > 0).then(|| (ports.into_iter().collect(), without_tunnel))

@@ -291,22 +291,34 @@ impl RegionNames<'_> {
         let dial = (candidate.dial_percent > 0).then_some((candidate.dial_percent, "dial"));
         let moved =
             dial.into_iter().chain(candidate.shift.map(|shift| (shift.percent, shift.cause.into_str())));
+        let usable = usable_tunnels(self.snapshot, tunnels, candidate.region);
         Candidate {
             region: self.name(candidate.region),
             tier: candidate.tier,
             cost_ms: responses::cost_ms(candidate.cost),
             verdict: candidate.verdict.into_str().to_owned(),
-            via: detour_to(self.snapshot, tunnels, candidate.region),
+            via: common_detour(&usable),
+            dial_only: !usable.is_empty() && usable.iter().all(|tunnel| tunnel.is_dial_only),
             moved: moved.map(|(percent, cause)| MovedTraffic { percent, cause: cause.to_owned() }).collect(),
         }
     }
 }
 
-/// Returns a node in between, if the tunnels to all usable nodes of another region take detours.
-fn detour_to(snapshot: &Snapshot, tunnels: &[TunnelStatus], region: RegionIndex) -> Option<NodeName> {
-    let peers = &snapshot.mesh.region(region).filter(|_| region != snapshot.here.region)?.peers;
-    let usable = peers.iter().filter(|peer| peer.condition == Condition::Usable);
-    let detours = usable.map(|peer| tunnels.iter().find(|tunnel| tunnel.id == peer.id)?.detour.as_ref());
+/// Returns the tunnels to the usable nodes of a region, and none for this node's own.
+fn usable_tunnels<'t>(
+    snapshot: &Snapshot,
+    tunnels: &'t [TunnelStatus],
+    region: RegionIndex,
+) -> Vec<&'t TunnelStatus> {
+    let state = snapshot.mesh.region(region).filter(|_| region != snapshot.here.region);
+    let usable =
+        state.into_iter().flat_map(|state| &state.peers).filter(|peer| peer.condition == Condition::Usable);
+    usable.filter_map(|peer| tunnels.iter().find(|tunnel| tunnel.id == peer.id)).collect()
+}
+
+/// Returns a node in between, if all of the tunnels take detours.
+fn common_detour(tunnels: &[&TunnelStatus]) -> Option<NodeName> {
+    let detours = tunnels.iter().map(|tunnel| tunnel.detour.as_ref());
     Some(detours.collect::<Option<Vec<_>>>()?.first()?.via.clone())
 }
 

@@ -12,7 +12,7 @@ pub struct RegionLink {
     pub is_up: bool,
     /// The shortest round trip, in milliseconds.
     pub rtt_ms: Option<f64>,
-    /// The nodes through which its tunnels take detours.
+    /// The nodes through which its tunnels take detours around a fault.
     pub via: BTreeSet<String>,
     /// The shortest round trip of the direct tunnels. The others do not measure the link.
     direct_rtt_ms: Option<f64>,
@@ -49,8 +49,9 @@ pub fn region_links<'t>(
         }
         let link = links.entry((from.min(to), from.max(to))).or_default();
         link.is_up |= tunnel.condition != "unreachable";
-        link.via
-            .extend(tunnel.via.iter().filter(|_| tunnel.condition != "unreachable").map(ToString::to_string));
+        if tunnel.avoids_fault() && tunnel.condition != "unreachable" {
+            link.via.extend(tunnel.via.iter().map(ToString::to_string));
+        }
         // The last figures of other tunnels describe a lost node, not the route to it.
         if responds(tunnel) {
             link.rtt_ms = [link.rtt_ms, tunnel.rtt_ms].into_iter().flatten().reduce(f64::min);

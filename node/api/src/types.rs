@@ -75,6 +75,9 @@ pub struct Node {
     /// The address and UDP port of the control endpoint.
     #[schemars(with = "String")]
     pub mesh: SocketAddr,
+    /// Whether other nodes cannot dial that address, and reach the node only along its outgoing connections.
+    #[serde(default)]
+    pub dial_only: bool,
     /// The number of workers.
     pub workers: u16,
     /// The version of the node's software.
@@ -288,9 +291,12 @@ pub struct Tunnel {
     /// The region of the peer.
     #[schemars(with = "String")]
     pub region: RegionName,
-    /// The address to which the tunnel is opened.
+    /// The address to which the tunnel is opened. For a dial-only peer, it is its present public one if that is known.
     #[schemars(with = "String")]
     pub address: SocketAddr,
+    /// Whether the peer is reached only along its outgoing connections. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dial_only: bool,
     /// `usable`, `suspect`, `draining` or `unreachable`.
     pub condition: String,
     /// The reason if there is no tunnel.
@@ -321,7 +327,8 @@ pub struct Tunnel {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub via: Option<NodeName>,
-    /// What is wrong with the direct path: `broken`, `slow` or `lossy`. Absent without a detour.
+    /// What is wrong with the direct path: `broken`, `slow`, `lossy`, or `dial-only` if two such nodes have none.
+    /// Absent without a detour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detour_cause: Option<String>,
 }
@@ -332,9 +339,20 @@ impl Tunnel {
         self.silent == Some(true)
     }
 
-    /// Describes the detour for people: `via ap-1; the direct path is broken`.
-    pub fn detour_shown(&self) -> Option<String> {
-        Some(format!("via {}; the direct path is {}", self.via.as_ref()?, self.detour_cause.as_ref()?))
+    /// Returns whether the tunnels take a detour because of a fault. Between two dial-only nodes, a detour is normal.
+    pub fn avoids_fault(&self) -> bool {
+        self.via.is_some() && self.detour_cause.as_deref() != Some("dial-only")
+    }
+
+    /// Describes an unusual path for people: `via ap-1; the direct path is broken`, or `dials out only, from ADDRESS`.
+    pub fn path_shown(&self) -> Option<String> {
+        match &self.via {
+            Some(via) if self.avoids_fault() => {
+                Some(format!("via {via}; the direct path is {}", self.detour_cause.as_ref()?))
+            }
+            Some(via) => Some(format!("dials out only; via {via}")),
+            None => self.dial_only.then(|| format!("dials out only, from {}", self.address)),
+        }
     }
 }
 

@@ -170,6 +170,9 @@ pub struct Candidate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub via: Option<NodeName>,
+    /// Whether the edge reaches all usable nodes of the region only along their outgoing connections. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dial_only: bool,
     /// The shares of such requests that the edge moves away from the region. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<MovedTraffic>,
@@ -214,8 +217,9 @@ impl fmt::Display for WhyMatch {
 impl Candidate {
     /// Returns the verdict for people, with the detour and what has moved: `chosen, via ap-1, 20 % moved (latency)`.
     pub fn verdict_shown(&self) -> String {
+        let dial_only = self.dial_only.then(|| ", dials out only".to_owned());
         let via = self.via.iter().map(|via| format!(", via {via}"));
         let moved = self.moved.iter().map(|moved| format!(", {} % moved ({})", moved.percent, moved.cause));
-        [self.verdict.clone()].into_iter().chain(via).chain(moved).collect()
+        [self.verdict.clone()].into_iter().chain(dial_only).chain(via).chain(moved).collect()
     }
 }

@@ -133,7 +133,8 @@ fn nodes(status: &Status) -> String {
             node.fleet_version.to_string(),
             node.policy_digest.chars().take(DIGEST_CHARS).collect(),
             tunnel
-                .and_then(|tunnel| tunnel.reason.clone().or_else(|| tunnel.detour_shown()))
+                .and_then(|tunnel| tunnel.reason.clone().or_else(|| tunnel.path_shown()))
+                .or_else(|| node.dial_only.then(|| "dials out only".to_owned()))
                 .unwrap_or_default(),
         ]
     };
@@ -145,6 +146,9 @@ fn nodes(status: &Status) -> String {
 fn blocked_ports(nodes: &[Node], tunnel: &Tunnel) -> Option<String> {
     let own = &nodes.iter().find(|node| node.this)?.name;
     let peer = &nodes.iter().find(|node| node.name == tunnel.node && node.alive && !node.draining)?.name;
+    if tunnel.dial_only {
+        return None;
+    }
     let ports = if tunnel.is_silent() { &[tunnel.address.port()] } else { &tunnel.unreachable_ports[..] };
     let relief =
         if tunnel.workers_without_tunnel == Some(0) { "; workers use other ports meanwhile" } else { "" };

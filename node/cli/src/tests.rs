@@ -174,6 +174,7 @@ fn why() -> Why {
         cost_ms,
         verdict: verdict.to_owned(),
         via: None,
+        dial_only: false,
         moved: Vec::new(),
     };
     Why {

@@ -188,6 +188,22 @@ fn add_nodes(setting: &mut Setting, nodes: &[Node], history: &History) {
         setting.voters.extend(setting.sites.iter().position(|site| site.nodes > 0));
         setting.dead_voters = 2;
     }
+    add_nats(setting, nodes);
+}
+
+/// Puts the regions behind NAT whose nodes are all dial-only, unless they have a voter or no region would stay public.
+fn add_nats(setting: &mut Setting, nodes: &[Node]) {
+    let serving = nodes.iter().filter(|node| is_serving(node));
+    let public: Vec<_> = serving
+        .filter(|node| !node.dial_only)
+        .filter_map(|node| setting.find(node.region.as_str()))
+        .collect();
+    for region in 0..setting.sites.len() {
+        let is_private = setting.sites[region].nodes > 0 && !public.contains(&region);
+        if is_private && !public.is_empty() && !setting.voters.contains(&region) {
+            setting.put_behind_nat(region);
+        }
+    }
 }
 
 /// Replaces the round trips between regions by the median of those that their nodes have measured.
@@ -204,7 +220,7 @@ fn add_round_trips(setting: &mut Setting, survey: &Survey) {
                 .push(time.clamp(ROUND_TRIP_MIN, ROUND_TRIP_MAX));
         }
     }
-    if survey.tunnels.iter().any(|tunnel| tunnel.item.via.is_some()) {
+    if survey.tunnels.iter().any(|tunnel| tunnel.item.avoids_fault()) {
         setting.notes.push(
             "Tunnels that take detours now are rehearsed as direct ones with the same round trips."
                 .to_owned(),

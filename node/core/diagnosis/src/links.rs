@@ -10,14 +10,18 @@ use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::reports::Reports;
 use crate::words::{listed, percent};
 
-/// Returns the faults of links between live nodes. Dead nodes are a problem of their own.
+/// Returns the faults of links between live nodes. Dead nodes are a problem of their own, and two dial-only nodes have no
+/// link of their own.
 pub(crate) fn findings(reports: &Reports) -> Vec<Finding> {
     let live: BTreeSet<_> =
         reports.nodes.iter().filter(|node| node.alive && !node.draining).map(|node| &node.name).collect();
+    let dial_only: BTreeSet<_> =
+        reports.nodes.iter().filter(|node| node.dial_only).map(|node| &node.name).collect();
     let tunnels: Vec<_> = reports
         .tunnels
         .iter()
         .filter(|tunnel| live.contains(&tunnel.item.node) && live.contains(&tunnel.reporter))
+        .filter(|tunnel| !(dial_only.contains(&tunnel.item.node) && dial_only.contains(&tunnel.reporter)))
         .collect();
     let region = |name: &str| reports.regions.iter().find(|region| region.name.as_str() == name);
     let links = region_links(tunnels.iter().copied());

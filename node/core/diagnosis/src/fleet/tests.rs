@@ -655,6 +655,24 @@ fn with_tunnels(pairs: &[[&str; 2]], change: impl Fn(&mut graticule_node_api::Tu
 }
 
 #[test]
+fn missing_link_between_dial_only_nodes_is_no_problem() {
+    let mut reports = healthy();
+    for tunnel in reports
+        .tunnels
+        .iter_mut()
+        .filter(|it| it.reporter.as_str() == "eu-1" && it.item.node.as_str() == "eu-2")
+    {
+        tunnel.item.condition = "unreachable".to_owned();
+        tunnel.item.reason = Some("no answer".to_owned());
+    }
+    assert_eq!(keys(&diagnose(&reports)), ["link-down/nodes"]);
+    for node in &mut reports.nodes {
+        node.dial_only = node.region.as_str() == "eu";
+    }
+    assert_eq!(keys(&diagnose(&reports)), [""; 0]);
+}
+
+#[test]
 fn link_with_detours_is_one_problem_and_not_judged_by_their_figures() {
     let detoured = |pairs: &[[&str; 2]], condition: &str| {
         with_tunnels(pairs, |tunnel| {
