@@ -91,6 +91,29 @@ fn join_names_blocked_ports_with_their_direction() {
 }
 
 #[test]
+fn machine_without_an_open_port_joins_and_is_reached_along_its_own_connections() {
+    run_test(LIMIT, async {
+        let site = Site::init().await;
+        site.invite("us-east").await;
+        site.join_fails("", 1, "UDP is blocked altogether").await;
+        let _first = site.start_first().await;
+        let closed = consecutive_ports(2);
+        let joined = site.join(&format!("--set mesh.advertise=127.0.0.1:{closed}")).await;
+        assert!(joined.succeeded().stdout.contains("the node will dial out only"));
+        let _second = site.start("us/node.toml", site.second).await;
+        site.until_relayed().await;
+        let path = format!("dials out only, from 127.0.0.1:{}", site.second);
+        eventually(&path, WAIT, async || {
+            let status = site.status(site.first).await;
+            let is_usable =
+                status.stdout.lines().any(|line| line.contains(" usable ") && line.contains(&path));
+            (is_usable && !status.stdout.contains("link-down")).then_some(()).ok_or(status)
+        })
+        .await;
+    });
+}
+
+#[test]
 fn status_names_blocked_ports_with_their_direction() {
     run_test(LIMIT, async {
         let site = Site::init().await;

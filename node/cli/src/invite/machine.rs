@@ -30,7 +30,7 @@ use crate::{Failure, display_path, mesh_address, serve};
 #[derive(Debug, clap::Args)]
 #[group(conflicts_with = "ca")]
 pub(super) struct MachineOptions {
-    /// IP address at which other nodes and your commands reach the machine
+    /// IP address at which other nodes and your commands reach the machine, or its private one if it can only dial out
     #[arg(long, required_unless_present = "ca", value_name = "ADDRESS[:PORT]", value_parser = mesh_address::parse)]
     address: Option<SocketAddr>,
     /// Country of a new region, such as DE; not needed for the regions of AWS, Azure, Google Cloud and Hetzner
@@ -90,8 +90,12 @@ impl MachineOptions {
                 (Err(failure), _) => return Err(failure),
             };
         let text = invitation.encode()?;
-        // The newest node comes first, because it is the least likely to be retired.
-        context.save([address].into_iter().chain(peers).map(admin_url).collect())?;
+        // The newest node comes first, because it is the least likely to be retired, unless it may be out of reach.
+        let mut addresses: Vec<_> = [address].into_iter().chain(peers).collect();
+        if is_private(address) && !addresses.iter().copied().all(is_private) {
+            addresses.rotate_left(1);
+        }
+        context.save(addresses.into_iter().map(admin_url).collect())?;
         Ok(text)
     }
 
@@ -129,7 +133,7 @@ impl MachineOptions {
 }
 
 impl Invitee<'_> {
-    /// Lets a running fleet admit the node, and returns the mesh addresses of its other live nodes.
+    /// Lets a running fleet admit the node, and returns the mesh addresses of its other live nodes that can be dialled.
     fn admit(&self, fleet: &RunningFleet, domain: Option<&str>) -> Result<Vec<SocketAddr>, Failure> {
         let plan = fleet.published.text(&document_path(PLAN)?).unwrap_or_default();
         if domain.is_some_and(|domain| !plan.contains(&documents::customer_hosts(domain))) {
@@ -141,16 +145,19 @@ impl Invitee<'_> {
         let source = Source::new(starter::FLEET, "");
         check_admission(&source, &fleet.published.load()?.policy.fleet, &self.authority, self.node)?;
         let mut peers = Vec::new();
-        for Node { name, region, mesh, state, .. } in &fleet.nodes {
+        for Node { name, region, mesh, state, dial_only, .. } in &fleet.nodes {
             let is_invitee = name == self.node && *mesh == self.address && region == self.region.name;
             if state != "alive" || is_invitee {
                 continue;
             }
-            if name == self.node || *mesh == self.address {
+            if name == self.node || *mesh == self.address && !dial_only {
                 return Err(Failure::Failed(format!(
                     "the node `{name}` of region `{region}` is alive at {mesh}; drain it first, or choose another --node \
                      and --address"
                 )));
+            }
+            if *dial_only {
+                continue;
             }
             if self.address.ip().is_loopback() && !mesh.ip().is_loopback() {
                 return Err(Failure::Failed(format!(
@@ -224,6 +231,13 @@ impl Invitee<'_> {
             documents,
             machine: Some(Machine { address: *address, files, token, history }),
         })
+    }
+}
+
+fn is_private(address: SocketAddr) -> bool {
+    match address.ip() {
+        IpAddr::V4(ip) => ip.is_private(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
     }
 }
 

@@ -1,5 +1,6 @@
-//! Tests that the seeds admit a new node, and that all mesh ports are open in both directions.
+//! Tests that the seeds admit a new node, and that all mesh ports are open in both directions, or only outbound.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::time::Duration;
@@ -41,7 +42,15 @@ pub(super) async fn check(config: &NodeConfig, identity: &Identity) -> Result<Ve
     // From a mesh port, dialling would open a stateful firewall for the seed, and hide that it is closed to others.
     let endpoint = bind(0)?;
     let own = MeshAddress { base: config.mesh.advertise, workers };
-    let check = SeedCheck { world, config, identity, endpoint, listening: endpoints, own };
+    let check = SeedCheck {
+        world,
+        config,
+        identity,
+        endpoint,
+        listening: endpoints,
+        own,
+        has_answer: Cell::new(false),
+    };
     let mut digests = Vec::new();
     let mut has_problems = false;
     // All nodes may have the same list of seeds.
@@ -56,6 +65,12 @@ pub(super) async fn check(config: &NodeConfig, identity: &Identity) -> Result<Ve
     }
     let _ = tokio::time::timeout(TUNNEL_CLOSE_TIMEOUT, check.endpoint.wait_idle()).await;
     if has_problems {
+        if !check.has_answer.get() {
+            print_error(
+                "no seed has answered: if they are running, UDP is blocked altogether; a node needs no inbound port, but it \
+                 needs outbound UDP, and cannot use TCP or a proxy instead",
+            );
+        }
         print_error(
             "nothing was written; correct this and run the command again, or skip the test with --no-check",
         );
@@ -79,6 +94,8 @@ struct SeedCheck<'a> {
     /// The endpoints at the node's mesh ports.
     listening: Vec<Endpoint>,
     own: MeshAddress,
+    /// Whether anything has come back from a seed.
+    has_answer: Cell<bool>,
 }
 
 impl SeedCheck<'_> {
@@ -101,7 +118,9 @@ impl SeedCheck<'_> {
                 address.base.ip()
             ));
         }
-        if !report.unreachable.is_empty() {
+        let is_dial_only =
+            report.serves_dial_only && report.unreachable.len() > usize::from(self.own.workers);
+        if !report.unreachable.is_empty() && !is_dial_only {
             problems.push(format!(
                 "inbound: no answer on {} from {node} to this machine ({}); allow this in the firewalls, or name the \
                  address that other nodes reach with --advertise",
@@ -133,7 +152,12 @@ impl SeedCheck<'_> {
         if !problems.is_empty() {
             return Err(problems.join("\n"));
         }
-        print(format_args!("{node} at {seed}: all UDP ports are open in both directions"));
+        let ports = if is_dial_only {
+            "outbound UDP is open, and inbound is closed; the node will dial out only, which is enough to serve requests"
+        } else {
+            "all UDP ports are open in both directions"
+        };
+        print(format_args!("{node} at {seed}: {ports}"));
         Ok(report)
     }
 
@@ -150,7 +174,11 @@ impl SeedCheck<'_> {
                 expected_rtt: SEED_RTT,
                 carries: TunnelPurpose::Control,
             };
-            match tunnel::dial(&self.endpoint, self.identity, dial, |_| Ok(())).await {
+            let dialled = tunnel::dial(&self.endpoint, self.identity, dial, |_| Ok(())).await;
+            if !matches!(dialled, Err(PeeringError::Silent { .. } | PeeringError::Local(_))) {
+                self.has_answer.set(true);
+            }
+            match dialled {
                 Ok(connected) => return Ok(connected),
                 Err(PeeringError::Silent { .. }) => {
                     problem = format!(
