@@ -32,7 +32,7 @@ pub(super) async fn run(
         }
     };
     match ending {
-        ShutdownOutcome::Finished => {
+        ShutdownOutcome::Finished | ShutdownOutcome::Abandoned(_) => {
             tokio::join!(shared.leases.return_leases(), shared.quotas.leave());
             if let Some(history) = history {
                 hand_over(&history, &drain_control).await;
@@ -94,6 +94,10 @@ fn shutdown_reason(ending: ShutdownOutcome) -> ShutdownReason {
             tracing::warn!(connections, requests, "drain deadline exceeded; aborting what remains");
             ShutdownReason::Stopped
         }
+        ShutdownOutcome::Abandoned(Occupancy { connections, requests }) => {
+            tracing::warn!(connections, requests, "clients wait for the next process; aborting open streams");
+            ShutdownReason::Stopped
+        }
         ShutdownOutcome::Interrupted(Occupancy { connections, requests }) => {
             tracing::warn!(connections, requests, "told to end twice: cutting off what is left");
             ShutdownReason::Stopped
@@ -137,6 +141,10 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         .is_err()
     {
         tracing::warn!("joined without the endpoints of every service");
+    }
+    if !expects_peers {
+        // The clients that have queued during a restart would be refused for lack of leases.
+        let _ = timeout(OWN_LEASES_TIMEOUT, shared.leases.leader_found()).await;
     }
     shared.readiness.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.
@@ -189,6 +197,8 @@ const JOINING_TIMEOUT: Duration = Duration::from_secs(10);
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it then waits for single nodes, which can be down.
 const EVERY_PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node without peers waits for the leases that it grants itself.
+const OWN_LEASES_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which other nodes dial this node's control endpoint and workers after it has dialled
 /// them.
 const DIALLED_BACK_TIME: Duration = Duration::from_secs(1);

@@ -48,7 +48,8 @@ impl DrainControl {
     pub fn tell(&self, input: ShutdownInput) -> Result<ShutdownStage, UndrainError> {
         let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
         self.commanded.notify_one();
-        if input == ShutdownInput::Signal && self.was_signalled.swap(true, Ordering::Relaxed) {
+        let is_signal = matches!(input, ShutdownInput::Signal | ShutdownInput::Restart);
+        if is_signal && self.was_signalled.swap(true, Ordering::Relaxed) {
             self.signalled_twice.notify_one();
         }
         stage
@@ -82,9 +83,21 @@ impl DrainControl {
             tokio::select! {
                 biased;
                 () = self.commanded.notified() => {}
-                () = self.sleep_until(timeout) => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
+                () = self.sleep_until(timeout) => {
+                    self.count_awaited().await;
+                    self.leaving().handle_timeout(self.occupancy(), self.clock.now());
+                }
             }
         }
+    }
+
+    /// Asks the workers for how many requests a restart has to wait.
+    async fn count_awaited(&self) {
+        let Some(awaited) = self.leaving().awaited(self.clock.now()) else { return };
+        // A worker that does not answer may have some, and must not keep the node beyond its deadline.
+        let counting = tokio::time::timeout(COUNT_TIMEOUT, self.shared.revocations.awaited(awaited));
+        let count = counting.await.unwrap_or(1);
+        self.leaving().handle_count(count, self.clock.now());
     }
 
     /// Waits for the deadline of the drain or a second signal, which also end what follows the last step.
@@ -116,3 +129,5 @@ impl DrainControl {
         self.leaving.lock()
     }
 }
+
+const COUNT_TIMEOUT: Duration = Duration::from_millis(250);

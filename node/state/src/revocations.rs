@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_base::Revocation;
+use graticule_node_mesh::shutdown::AwaitedRequests;
 use graticule_node_policy::document::changes::MovingTenants;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_routing::demand::FailoverSample;
@@ -33,6 +34,7 @@ pub enum ReviewTask {
     Disconnect(Disconnection),
     CountWrites(TenantId),
     CountHeldWrites(MovingTenants),
+    CountAwaited(AwaitedRequests),
     SampleFailover(mpsc::Sender<Vec<FailoverSample>>),
 }
 
@@ -79,6 +81,11 @@ impl Revocations {
     /// Like [`writes_in_flight`](Self::writes_in_flight), for all tenants whose writes a move holds.
     pub async fn held_writes_in_flight(&self, tenants: MovingTenants) -> u64 {
         self.order(ReviewTask::CountHeldWrites(tenants)).await
+    }
+
+    /// Returns the number of requests for which a restart waits.
+    pub async fn awaited(&self, awaited: AwaitedRequests) -> u64 {
+        self.order(ReviewTask::CountAwaited(awaited)).await
     }
 
     /// Returns each worker's samples of its requests at pools.

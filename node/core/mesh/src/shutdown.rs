@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 
+mod restart;
+
+pub use restart::AwaitedRequests;
+use restart::Restart;
+
 /// The shutdown state of a node.
 ///
 /// When a drain begins, the node announces it and still accepts connections for `delay`, so that load
@@ -17,6 +22,7 @@ pub struct ShutdownMachine {
     stage: Stage,
     /// Whether a termination signal has been received. The drain cannot be cancelled then.
     signalled: bool,
+    restart: Option<Restart>,
     outputs: VecDeque<ShutdownOutput>,
 }
 
@@ -38,6 +44,9 @@ pub enum ShutdownInput {
     Undrain,
     /// The process has received a termination signal. A second one ends the node immediately.
     Signal,
+    /// Like [`Signal`](Self::Signal), but clients queue in the node's listeners from its closing until the next process has
+    /// started. The node keeps that time short.
+    Restart,
 }
 
 /// An action that the node has to perform.
@@ -59,6 +68,8 @@ pub enum ShutdownOutcome {
     Finished,
     /// The deadline expired while these connections and requests were in progress.
     Deadline(Occupancy),
+    /// A restart has stopped waiting for these connections and requests.
+    Abandoned(Occupancy),
     /// A second signal arrived while these connections and requests were in progress.
     Interrupted(Occupancy),
 }
@@ -114,7 +125,7 @@ impl ShutdownMachine {
     /// Creates the state of a node that is not shutting down. If the delay is not shorter than the
     /// deadline, there is no time to finish requests.
     pub fn new(settings: ShutdownSettings) -> Self {
-        Self { settings, stage: Stage::Staying, signalled: false, outputs: VecDeque::new() }
+        Self { settings, stage: Stage::Staying, signalled: false, restart: None, outputs: VecDeque::new() }
     }
 
     /// Handles an event. `occupancy` is what is in progress at the node. Returns the new stage, or an
@@ -128,19 +139,38 @@ impl ShutdownMachine {
         match input {
             ShutdownInput::Drain => self.begin(now),
             ShutdownInput::Undrain => self.cancel_drain()?,
-            ShutdownInput::Signal if self.signalled => self.end(ShutdownOutcome::Interrupted(occupancy)),
-            ShutdownInput::Signal => {
+            ShutdownInput::Signal | ShutdownInput::Restart if self.signalled => {
+                self.end(ShutdownOutcome::Interrupted(occupancy));
+            }
+            ShutdownInput::Signal | ShutdownInput::Restart => {
                 self.signalled = true;
                 self.begin(now);
+                if let (ShutdownInput::Restart, Stage::Announced { since }) = (input, self.stage) {
+                    self.restart = Some(Restart::new(since, self.settings));
+                }
             }
         }
         Ok(self.stage())
+    }
+
+    /// Returns the requests that must be counted for [`ShutdownMachine::handle_count`] before each timeout, if the node
+    /// restarts.
+    pub fn awaited(&mut self, now: Moment) -> Option<AwaitedRequests> {
+        Some(self.restart.as_mut()?.awaited(now))
+    }
+
+    /// Handles the number of [awaited](ShutdownMachine::awaited) requests in flight.
+    pub fn handle_count(&mut self, awaited: u64, now: Moment) {
+        if let Some(restart) = &mut self.restart {
+            restart.handle_count(awaited, now);
+        }
     }
 
     /// Advances the shutdown to the time `now`. `occupancy` is what is in progress at that time.
     pub fn handle_timeout(&mut self, occupancy: Occupancy, now: Moment) {
         if let Stage::Announced { since } = self.stage
             && now >= since + self.settings.delay
+            && self.restart.as_mut().is_none_or(|restart| restart.try_close(now))
         {
             self.stage = Stage::Closing { since, look_at: now + CHECK_INTERVAL };
             self.outputs.push_back(ShutdownOutput::Close);
@@ -152,6 +182,8 @@ impl ShutdownMachine {
                 self.end(ShutdownOutcome::Finished);
             } else if now >= since + self.settings.deadline {
                 self.end(ShutdownOutcome::Deadline(occupancy));
+            } else if self.restart.as_ref().is_some_and(|restart| restart.is_over(now)) {
+                self.end(ShutdownOutcome::Abandoned(occupancy));
             } else if now >= look_at {
                 self.stage = Stage::Closing { since, look_at: now + CHECK_INTERVAL };
             }
@@ -162,7 +194,9 @@ impl ShutdownMachine {
     pub fn poll_timeout(&self) -> Option<Moment> {
         match self.stage {
             Stage::Staying | Stage::Ended => None,
-            Stage::Announced { since } => Some(since + self.settings.delay),
+            Stage::Announced { since } => {
+                Some(self.restart.as_ref().map_or(since + self.settings.delay, |restart| restart.count_at))
+            }
             Stage::Closing { since, look_at } => Some(look_at.min(since + self.settings.deadline)),
         }
     }

@@ -56,6 +56,12 @@ impl Reviewer {
             ReviewTask::CountHeldWrites(tenants) => {
                 self.count_writes(|id| tenants.get(id.as_str()).is_some_and(Move::holds_writes)).await
             }
+            ReviewTask::CountAwaited(awaited) => {
+                // Each forwarded connection has a receiver.
+                let forwarded =
+                    if awaited.includes_forwarded() { self.gateway.disconnected.receiver_count() } else { 0 };
+                (self.gateway.slots.count_awaited(&awaited) + forwarded) as u64
+            }
             ReviewTask::SampleFailover(samples) => {
                 // The caller may have given up.
                 drop(samples.try_send(self.sample_failover().await));

@@ -13,6 +13,7 @@ use std::time::Duration;
 use graticule_node_atomics::{Breaker, InFlight, InFlightGuard};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, Revocation};
+use graticule_node_mesh::shutdown::AwaitedRequests;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::PoolCounts;
@@ -178,6 +179,13 @@ impl Slots {
     /// Returns the number of taken slots, and of all.
     pub(crate) fn usage(&self) -> (u32, u32) {
         (self.in_flight.count(), self.capacity)
+    }
+
+    /// Returns the number of requests for which a restart waits.
+    pub(super) fn count_awaited(&self, awaited: &AwaitedRequests) -> usize {
+        let ids = self.ids();
+        let mut requests = self.requests.borrow_mut();
+        ids.filter(|id| requests.get_mut(*id).is_some_and(|flow| flow.is_awaited(awaited))).count()
     }
 
     /// Returns whether requests wait for one of the worker's slots.

@@ -107,6 +107,11 @@ impl Terms {
         Self { is_for_task: true, ..Self::new(self.placement.clone(), self.origin.clone()) }
     }
 
+    /// Returns whether they are those of a connection to a TCP service.
+    pub(super) fn is_service(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.port.is_some())
+    }
+
     /// Must be called after every change, which the last review has not seen.
     pub(super) fn forget_review(&mut self) {
         self.reviewed = None;

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 use std::task::Waker;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Revocation;
+use graticule_node_mesh::shutdown::AwaitedRequests;
 use graticule_node_routing::slots::{Sample, Stalled, Turn};
 
 use super::signal::RevocationSignal;
@@ -24,6 +26,8 @@ pub(super) struct Flow {
     pub(super) signal: Option<Rc<RevocationSignal>>,
     /// Whether it is a task that works for another request.
     pub(super) is_task: bool,
+    /// When a restart has first counted it.
+    first_seen: Option<Moment>,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +87,13 @@ impl Flow {
         } else {
             Stage::Responding
         }
+    }
+
+    /// Returns whether a restart waits for the request. A connection to a TCP service counts as a stream.
+    pub(super) fn is_awaited(&mut self, awaited: &AwaitedRequests) -> bool {
+        let is_stream =
+            self.stage() == Stage::Streaming || self.terms.as_ref().is_some_and(Terms::is_service);
+        !self.is_task && awaited.includes(&mut self.first_seen, is_stream)
     }
 
     /// Records that the response body is polled for more data.
