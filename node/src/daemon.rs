@@ -1,19 +1,22 @@
 //! The process around a node: its settings, its signals and its supervisor.
 
+use std::sync::Arc;
+
 use graticule_node_cli::Wiring;
 use graticule_node_cli::client::block_on;
 use graticule_node_cli::output::{self, Failure};
 use graticule_node_cli::run::{NodeOptions, input_closed, overrides};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::ShutdownReason;
-use graticule_node_mesh::shutdown::ShutdownInput;
 use graticule_node_runtime::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::{Node, StartError};
 
+mod listeners;
 mod process_limits;
+mod reload_result;
 mod settings;
 mod supervise;
 
@@ -26,7 +29,7 @@ fn run(options: NodeOptions) -> Result<(), Failure> {
     let sockets = InheritedSockets::from_environment()
         .map_err(|error| Failure::with_cause("cannot use the sockets in LISTEN_FDS", error))?;
     seed_random_numbers();
-    block_on(run_node(options, sockets))?
+    block_on(run_node(options, Arc::new(sockets)))?
 }
 
 /// Makes the TLS library seed its random numbers, which takes about 30 ms of CPU time once. During a
@@ -36,47 +39,44 @@ fn seed_random_numbers() {
     let _ = aws_lc_rs::default_provider().secure_random.fill(&mut [0]);
 }
 
-async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(), Failure> {
+async fn run_node(options: NodeOptions, sockets: Arc<InheritedSockets>) -> Result<(), Failure> {
     // First of all, so that an early signal does not kill the process.
     let signals = Signals::new()?;
+    let supervisor = Supervisor::from_environment().map_err(|error| {
+        Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
+    })?;
+    if sockets.has_stored() {
+        // If this start fails, they close, and clients are refused instead of waiting for a node that may never come.
+        supervise::tell(&supervisor, SupervisorNotification::ListenersTaken);
+    }
     let overrides = overrides(&options.set)?;
     let mut settings = Settings::new(World::system(), options.config, overrides);
     let (config, diagnostics) = settings.read()?;
     diagnostics.iter().for_each(output::print_error);
     let mut config = config.ok_or(Failure::Found)?;
-    check_sockets(&sockets, &config)?;
+    if options.check {
+        return check(&config);
+    }
+    listeners::check(&sockets, &config)?;
     let log = graticule_node_telemetry::start(&config)
         .map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     // The watcher compares what is written, so it gets the configuration before that is fitted.
     let settings = ConfigWatcher::new(settings, config.clone(), log);
     process_limits::fit(&mut config);
-    let supervisor = Supervisor::from_environment().map_err(|error| {
-        Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
-    })?;
-    let mut daemon =
-        Daemon { config, settings, signals, supervisor, until_input_closes: options.until_input_closes };
-    if let Some(node) = daemon.start(sockets).await? {
+    let until_input_closes = options.until_input_closes;
+    let mut daemon = Daemon { config, settings, signals, supervisor, sockets, until_input_closes };
+    if let Some(node) = daemon.start().await? {
         daemon.serve(node).await;
     }
     Ok(())
 }
 
-/// Fails if the node would not accept connections from one of the sockets: its clients would wait forever.
-fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), Failure> {
-    let https = config.ingress.https.as_ref().map(|(address, _)| *address);
-    let configured: Vec<_> = [config.ingress.http, config.admin.listen]
-        .into_iter()
-        .chain(https)
-        .chain(config.admin.tenant_api)
-        .chain(config.ingress.named_addresses())
-        .chain(config.ingress.tcp.iter().copied())
-        .collect();
-    sockets.unused(&configured).map_or(Ok(()), |address| {
-        Err(Failure::Failed(format!(
-            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.listeners, ingress.tcp, admin.listen \
-             and admin.tenant_api; correct ListenStream= in the socket unit"
-        )))
-    })
+/// Fails if the node could not start with its files. Writes nothing and binds nothing, so another process can run the node.
+fn check(config: &NodeConfig) -> Result<(), Failure> {
+    let obstacles = Node::obstacles(&World::system(), config);
+    let found: Vec<_> = obstacles.iter().flat_map(|error| error.diagnostics(config)).collect();
+    found.iter().for_each(output::print_error);
+    if obstacles.is_empty() { Ok(()) } else { Err(Failure::Found) }
 }
 
 /// The process around a node: its configuration, and what can stop it.
@@ -85,14 +85,17 @@ struct Daemon {
     settings: ConfigWatcher,
     signals: Signals,
     supervisor: Supervisor,
+    sockets: Arc<InheritedSockets>,
     until_input_closes: bool,
 }
 
 impl Daemon {
     /// Starts the node. Returns `None` if a signal comes first.
-    async fn start(&mut self, sockets: InheritedSockets) -> Result<Option<Node>, Failure> {
+    async fn start(&mut self) -> Result<Option<Node>, Failure> {
         tokio::select! {
-            started = Node::start_with(self.config.clone(), sockets) => {
+            started = Node::start_with(self.config.clone(), Arc::clone(&self.sockets)) => {
+                // The previous process may have had more workers.
+                self.sockets.close_stored(&[]);
                 started.map(Some).map_err(|error| cannot_start(&error, &self.config))
             }
             // A node without documents may wait for them for a long time.
@@ -110,12 +113,13 @@ impl Daemon {
         let https = addresses.https.map(tracing::field::display);
         let has_quic = self.config.ingress.http3.then_some(true);
         tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, https, http3 = has_quic, "started");
+        reload_result::write(&node.shared().reloads);
         let shutdown_reason = tokio::select! {
             biased;
             // This must report the stop first. Otherwise, the watchdog would restart a drained node during its last saves.
             () = supervise::run(&node, &self.supervisor) => ShutdownReason::Stopped,
             shutdown_reason = node.left() => shutdown_reason,
-            () = self.signals.handle(&node, &self.supervisor, &mut self.settings) => ShutdownReason::Stopped,
+            () = self.signals.handle(&node, &self.supervisor, &self.sockets, &mut self.settings) => ShutdownReason::Stopped,
             () = input_closed(), if self.until_input_closes => ShutdownReason::Stopped,
         };
         tracing::info!(node = %name, "stopping");
@@ -157,22 +161,37 @@ impl Signals {
     }
 
     /// Handles each signal, and checks the configuration for changes every second. Never returns.
-    async fn handle(&mut self, node: &Node, supervisor: &Supervisor, settings: &mut ConfigWatcher) {
+    async fn handle(
+        &mut self,
+        node: &Node,
+        supervisor: &Supervisor,
+        sockets: &InheritedSockets,
+        settings: &mut ConfigWatcher,
+    ) {
         let Self { terminate, interrupt, hangup } = self;
         // Reloading large files takes a while, and must not delay the signals that stop the node.
         tokio::join!(
-            leave_on_signal(node, terminate, interrupt),
+            leave_on_signal(node, terminate, interrupt, supervisor, sockets),
             reload_on_signal(node, hangup, supervisor, settings)
         );
     }
 }
 
-async fn leave_on_signal(node: &Node, terminate: &mut Signal, interrupt: &mut Signal) {
+async fn leave_on_signal(
+    node: &Node,
+    terminate: &mut Signal,
+    interrupt: &mut Signal,
+    supervisor: &Supervisor,
+    sockets: &InheritedSockets,
+) {
     loop {
-        tokio::select! {
-            _ = terminate.recv() => leave(node, "SIGTERM"),
-            _ = interrupt.recv() => leave(node, "SIGINT"),
-        }
+        let signal = tokio::select! {
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv() => "SIGINT",
+        };
+        tracing::info!(signal, "received a signal; shutting down");
+        // Signals are never refused.
+        let _ = node.drain_control().tell(listeners::keep_open(node, sockets, supervisor));
     }
 }
 
@@ -190,16 +209,11 @@ async fn reload_on_signal(
                 supervise::tell(supervisor, SupervisorNotification::Reloading);
                 settings.reload(node);
                 node.reload().await;
+                reload_result::write(&node.shared().reloads);
                 supervise::tell(supervisor, SupervisorNotification::Ready);
             }
         }
     }
-}
-
-fn leave(node: &Node, signal: &str) {
-    tracing::info!(signal, "received a signal; shutting down");
-    // Signals are never refused.
-    let _ = node.drain_control().tell(ShutdownInput::Signal);
 }
 
 #[cfg(test)]

@@ -120,11 +120,11 @@ pub struct Addresses {
 impl Node {
     /// Starts a node on this machine, with a thread for each worker. Must be called on a local runtime.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        Self::start_with(config, InheritedSockets::default()).await
+        Self::start_with(config, Arc::default()).await
     }
 
     /// Like [`start`](Self::start), but uses the sockets of a supervisor instead of binding their addresses.
-    pub async fn start_with(config: NodeConfig, sockets: InheritedSockets) -> Result<Self, StartError> {
+    pub async fn start_with(config: NodeConfig, sockets: Arc<InheritedSockets>) -> Result<Self, StartError> {
         let world = World::system_with(&config.dns_servers, sockets);
         Self::start_in(world, config, Threads::Own, GossipCodec::Bytes).await
     }
@@ -134,6 +134,11 @@ impl Node {
     /// warnings about probable mistakes.
     pub fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
         check::faults(world, config)
+    }
+
+    /// Returns those errors of [`faults`](Self::faults) that prevent the start.
+    pub(crate) fn obstacles(world: &World, config: &NodeConfig) -> Vec<StartError> {
+        check::obstacles(world, config)
     }
 
     /// Starts a node in the given world.

@@ -14,6 +14,9 @@ pub struct NodeOptions {
     /// Override one setting, such as ingress.http=0.0.0.0:80; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Only check that the node could start with its settings, certificates and documents
+    #[arg(long)]
+    pub check: bool,
     /// Stop when standard input is closed
     #[arg(long, hide = true)]
     pub until_input_closes: bool,

@@ -77,7 +77,7 @@ pub(super) fn run(options: ServeOptions, wiring: Wiring) -> Result<(), Failure> 
         options.print_local_urls(&config);
     }
     let set = email.into_iter().chain(options.set).collect();
-    (wiring.run_node)(NodeOptions { config, set, until_input_closes: false })
+    (wiring.run_node)(NodeOptions { config, set, check: false, until_input_closes: false })
 }
 
 impl ServeOptions {

@@ -23,19 +23,41 @@ use graticule_node_tls::identity::Identity;
 
 use super::control::signing;
 use super::guarded_net::GuardedNet;
-use super::resources::certificates::{load_identity, read_certificates, unlisted};
+use super::resources::certificates::{load_admin_certificates, load_identity, read_certificates, unlisted};
 use super::{StartError, lives, reload, warnings};
 
 /// Checks a configuration and the files that it names without writing files or listening. Returns
 /// errors that would prevent the start of the node or affect some of its clients, and warnings about
 /// probable mistakes.
 pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
-    let directory = Documents::new(config.documents.clone(), Arc::clone(&world.disk));
-    let check = Check { world, config, directory };
+    let check = Check::new(world, config);
     // Only a running node can read the documents of a history.
     let has_documents = config.history.is_none() || world.disk.stamp(&check.directory.fleet()).is_ok();
     let mut cache = DocumentCache::new(config.history.is_none());
     check.faults(has_documents.then(|| check.directory.load_cached(&mut cache)))
+}
+
+/// Returns the errors that would prevent the start of the node. The documents of a history never do.
+pub(super) fn obstacles(world: &World, config: &NodeConfig) -> Vec<StartError> {
+    let check = Check::new(world, config);
+    let identity = load_identity(world, config);
+    let mut errors = Vec::new();
+    if config.history.is_none() {
+        match check.directory.load_cached(&mut DocumentCache::new(true)) {
+            Ok(loaded) => {
+                let region = identity.as_ref().ok().map(|own| reload::own_region(&loaded.policy, &own.own()));
+                errors.extend(region.and_then(Result::err).map(StartError::Region));
+                let found = lives::saved_obstacles(world, config, &loaded);
+                errors.extend((!found.is_empty()).then_some(StartError::Documents(found)));
+            }
+            Err(found) => errors.push(StartError::Documents(found)),
+        }
+    }
+    errors.extend(identity.err());
+    errors.extend(read_certificates(world, config).err());
+    errors.extend(load_admin_certificates(world, config, None).err());
+    errors.extend(check.setting_faults());
+    errors
 }
 
 /// The check of one configuration.
@@ -45,7 +67,11 @@ struct Check<'a> {
     directory: Documents,
 }
 
-impl Check<'_> {
+impl<'a> Check<'a> {
+    fn new(world: &'a World, config: &'a NodeConfig) -> Self {
+        Self { world, config, directory: Documents::new(config.documents.clone(), Arc::clone(&world.disk)) }
+    }
+
     fn faults(&self, documents: Option<Result<LoadedDocuments, Vec<Diagnostic>>>) -> Vec<Diagnostic> {
         let identity = load_identity(self.world, self.config);
         let documents = documents.transpose();
@@ -66,18 +92,9 @@ impl Check<'_> {
         let rollbacks = loaded.map(|loaded| lives::rollback_faults(self.world, self.config, loaded));
         let documents = documents.err().map(StartError::Documents);
         let region_error = region_error.map(StartError::Region);
-        let errors = [
-            identity.err(),
-            documents,
-            region_error,
-            self.geo_fault(),
-            self.acme_fault(),
-            self.access_log_fault(),
-            self.collector_fault(),
-            self.archive_fault(),
-            signing::tenant_publisher(self.config).err(),
-        ];
-        let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
+        let errors = [identity.err(), documents, region_error];
+        let errors =
+            errors.into_iter().flatten().chain(self.setting_faults()).chain(certificates).chain(admin);
         errors
             .flat_map(|error| error.diagnostics(self.config))
             .chain(rollbacks.into_iter().flatten())
@@ -87,6 +104,19 @@ impl Check<'_> {
             .chain(discovery::file_faults(self.world, self.config))
             .chain(graticule_node_webhooks::webhook_faults(self.world, self.config))
             .collect()
+    }
+
+    /// Returns the errors of the other files that settings name. Each prevents the start.
+    fn setting_faults(&self) -> impl Iterator<Item = StartError> {
+        let errors = [
+            self.geo_fault(),
+            self.acme_fault(),
+            self.access_log_fault(),
+            self.collector_fault(),
+            self.archive_fault(),
+            signing::tenant_publisher(self.config).err(),
+        ];
+        errors.into_iter().flatten()
     }
 
     fn archive_fault(&self) -> Option<StartError> {

@@ -138,11 +138,24 @@ pub(super) fn rollback_faults(
     if config.history.is_some() {
         return Vec::new();
     }
-    let saved =
-        world.disk.read(&config.data.join(StoreKind::Lives.path()), Lives::BYTES_MAX).unwrap_or_default();
-    let mut lives = Lives::decode(&String::from_utf8_lossy(&saved)).unwrap_or_default();
+    let mut lives = saved_lives(world, config);
     let obstacles = obstacles(world, &lives, &loaded.documents);
     if obstacles.is_empty() { lives.hold_back(&mut loaded.clone(), world.clock.wall_s()) } else { obstacles }
+}
+
+/// Returns the errors of copied documents that prevent the start, without writing files.
+pub(super) fn saved_obstacles(
+    world: &World,
+    config: &NodeConfig,
+    loaded: &LoadedDocuments,
+) -> Vec<Diagnostic> {
+    obstacles(world, &saved_lives(world, config), &loaded.documents)
+}
+
+fn saved_lives(world: &World, config: &NodeConfig) -> Lives {
+    let saved =
+        world.disk.read(&config.data.join(StoreKind::Lives.path()), Lives::BYTES_MAX).unwrap_or_default();
+    Lives::decode(&String::from_utf8_lossy(&saved)).unwrap_or_default()
 }
 
 fn obstacles(world: &World, lives: &Lives, documents: &Documents) -> Vec<Diagnostic> {

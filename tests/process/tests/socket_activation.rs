@@ -5,7 +5,9 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, run_test, run_timing_test};
+use graticule_tests::{
+    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, eventually, run_test, run_timing_test,
+};
 
 #[test]
 #[ignore = "judges by the real clock; run .ci/suite timing"]
@@ -40,6 +42,35 @@ fn no_request_fails_while_the_only_edge_restarts() {
             }
         };
         tokio::join!(restarts, requests);
+    });
+}
+
+#[test]
+fn node_serves_on_while_a_slow_request_is_in_flight() {
+    run_test(Duration::from_mins(1), async {
+        let rules = "[[match]]\nhost = \"globe.example\"\n[residency]\nallow = [\"any\"]";
+        let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL]).tenant("globe", rules)).await;
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let node = &mut fleet.nodes[0];
+        node.set(&format!("ingress.http={address}"));
+        node.set("drain.delay=0ms");
+        node.start_with_socket(socket);
+        node.until_ready().await;
+
+        let slow = TestRequest::get("globe.example", "/?wait_ms=5000").named("slow");
+        let others = async {
+            let limit = Duration::from_secs(5);
+            let has_arrived = async || (!fleet.seen("slow").is_empty()).then_some(()).ok_or("not yet");
+            eventually("the slow request arrives", limit, has_arrived).await;
+            fleet.nodes[0].signal("TERM");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let mut connection = Connection::open(address).await.expect("the node still listens");
+            connection.ask(&TestRequest::get("globe.example", "/")).await.expect("a response")
+        };
+        let (slow, other) = tokio::join!(ask(address, &slow), others);
+        assert_eq!((slow.status.as_u16(), other.status.as_u16()), (200, 200));
+        assert!(fleet.nodes[0].until_ended(Duration::from_secs(5)).await.success());
     });
 }
 

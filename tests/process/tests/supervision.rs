@@ -136,6 +136,48 @@ fn blocked_log_does_not_block_a_node() {
     });
 }
 
+#[test]
+fn refused_document_fails_the_reload_and_the_check() {
+    run_test(Duration::from_mins(1), async {
+        let mut fleet = prepared().await;
+        let directory = fleet.scratch("run");
+        fs::create_dir(&directory).expect("a directory");
+        let result = directory.join("refused");
+        let document = fleet.documents().join("tenants/globe.toml");
+        let valid = fs::read_to_string(&document).expect("a document");
+        let node = &mut fleet.nodes[0];
+        node.set_variable("RUNTIME_DIRECTORY", directory.to_str().expect("a path in UTF-8"));
+        node.start();
+        let written =
+            || eventually("a result", Duration::from_secs(15), async || fs::read_to_string(&result));
+        assert_eq!(written().await, "");
+        for (text, is_valid) in [("residency = 1", false), (valid.as_str(), true)] {
+            fs::write(&document, text).expect("the document is written");
+            fs::remove_file(&result).expect("an earlier result");
+            node.signal("HUP");
+            let refused = written().await;
+            assert_eq!(
+                (refused.is_empty(), refused.contains("globe.toml:")),
+                (is_valid, !is_valid),
+                "{refused}"
+            );
+
+            let mut check = Command::new(graticule_tests::graticule());
+            let checked = check
+                .args(["node", "--check", "--config"])
+                .arg(node.configuration())
+                .output()
+                .expect("it runs");
+            let errors = String::from_utf8_lossy(&checked.stderr);
+            assert_eq!(
+                (checked.status.success(), errors.contains("globe.toml:")),
+                (is_valid, !is_valid),
+                "{errors}"
+            );
+        }
+    });
+}
+
 /// Prepares two nodes of one fleet, but does not start them.
 async fn prepared() -> Fleet {
     let plan = Plan::new([EU_CENTRAL, US_EAST])

@@ -115,7 +115,7 @@ pub trait Listener: Debug + Send + Sync {
     /// Returns the address of the listener, with the port that was chosen.
     fn local_address(&self) -> io::Result<SocketAddr>;
 
-    /// Returns whether the supervisor owns the socket, so that connections queue in it during a restart.
+    /// Returns whether the socket comes from the supervisor, so that connections may have queued in it during a restart.
     fn is_inherited(&self) -> bool {
         false
     }
@@ -373,12 +373,12 @@ pub trait Names: Debug + Send + Sync {
 impl World {
     /// Returns the environment of the machine that this process runs on.
     pub fn system() -> Self {
-        Self::system_with(&[], InheritedSockets::default())
+        Self::system_with(&[], Arc::default())
     }
 
     /// Like [`system`](Self::system), but looks up backends with these DNS servers instead of the
     /// machine's own, if there are any, and uses `inherited` sockets instead of binding their addresses.
-    pub fn system_with(servers: &[SocketAddr], inherited: InheritedSockets) -> Self {
+    pub fn system_with(servers: &[SocketAddr], inherited: Arc<InheritedSockets>) -> Self {
         Self {
             net: Arc::new(net::SystemNet { inherited }),
             clock: Arc::new(clock::SystemClock),

@@ -27,21 +27,20 @@ pub use inherited::InheritedSockets;
 /// Kernel sockets.
 #[derive(Debug)]
 pub(super) struct SystemNet {
-    pub(super) inherited: InheritedSockets,
+    pub(super) inherited: Arc<InheritedSockets>,
 }
 
 #[async_trait]
 impl Net for SystemNet {
     fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
-        if let Some(inherited) = self.inherited.get(address) {
-            return Ok(Box::new(SystemListener::new(inherited.try_clone()?.into(), true)?));
+        if let Some(activated) = self.inherited.activated(address) {
+            return Ok(Box::new(SystemListener::new(activated.try_clone()?.into(), true, None)?));
         }
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_reuse_address(true)?;
-        socket.set_reuse_port(shared)?;
-        socket.bind(&address.into())?;
-        socket.listen(ACCEPT_BACKLOG)?;
-        Ok(Box::new(SystemListener::new(socket, false)?))
+        let stored = self.inherited.stored(address, shared)?;
+        let is_inherited = stored.is_some();
+        let socket = stored.map_or_else(|| tcp_listener(address, shared), Ok)?;
+        let registration = self.inherited.register(&socket)?;
+        Ok(Box::new(SystemListener::new(socket.into(), is_inherited, Some(registration))?))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
@@ -98,6 +97,15 @@ impl Net for SystemNet {
     }
 }
 
+fn tcp_listener(address: SocketAddr, shared: bool) -> io::Result<std::net::TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_reuse_port(shared)?;
+    socket.bind(&address.into())?;
+    socket.listen(ACCEPT_BACKLOG)?;
+    Ok(socket.into())
+}
+
 fn udp_socket(address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     // The kernel grants what its limits allow; a smaller buffer costs throughput, not correctness.
@@ -113,14 +121,20 @@ struct SystemListener {
     socket: TcpListener,
     address: SocketAddr,
     is_inherited: bool,
+    /// See [`InheritedSockets::register`].
+    _registration: Option<Arc<std::net::TcpListener>>,
 }
 
 impl SystemListener {
-    fn new(socket: Socket, is_inherited: bool) -> io::Result<Self> {
+    fn new(
+        socket: Socket,
+        is_inherited: bool,
+        registration: Option<Arc<std::net::TcpListener>>,
+    ) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Native::limit_unsent_bytes(&socket, UNSENT_BYTES_MAX);
         let socket = TcpListener::from_std(socket.into())?;
-        Ok(Self { address: socket.local_addr()?, socket, is_inherited })
+        Ok(Self { address: socket.local_addr()?, socket, is_inherited, _registration: registration })
     }
 }
 
@@ -286,8 +300,8 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
     .with_interval(Duration::from_secs(5))
     .with_retries(3);
-/// The number of connections that the kernel holds until they are accepted.
-const ACCEPT_BACKLOG: i32 = 1_024;
+/// The number of connections that the kernel holds until they are accepted, also during a restart.
+const ACCEPT_BACKLOG: i32 = 4_096;
 /// The buffer size that is requested for each UDP socket and direction.
 const UDP_BUFFER_BYTES: usize = 2 * 1024 * 1024;
 /// The maximum length of pieces that are copied together before they are sent.

@@ -3,11 +3,14 @@
 //! The crate `sd-notify` cannot send to abstract sockets, and blocks while the supervisor does not read.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::os::{Native, Os};
@@ -30,6 +33,8 @@ pub enum SupervisorNotification {
     Stopping,
     /// The node is alive.
     Alive,
+    /// The node has taken the listeners that the previous process has [stored](Supervisor::store).
+    ListenersTaken,
 }
 
 impl Supervisor {
@@ -67,6 +72,27 @@ impl Supervisor {
         self.watchdog.map(|watchdog| watchdog / 2)
     }
 
+    pub fn is_present(&self) -> bool {
+        self.socket.is_some()
+    }
+
+    /// Asks the supervisor to keep `listeners` open, and to pass them to the next process. systemd closes them if the service
+    /// stays stopped, or if its unit has no `FileDescriptorStoreMax=`.
+    pub fn store(&self, listeners: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let Some((_, address)) = &self.socket else { return Ok(()) };
+        let socket = UnixDatagram::unbound()?;
+        socket.set_nonblocking(true)?;
+        socket.connect_addr(address)?;
+        let text = format!("FDSTORE=1\nFDNAME={STORED_NAME}");
+        for descriptors in listeners.chunks(MESSAGE_DESCRIPTORS_MAX) {
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MESSAGE_DESCRIPTORS_MAX))];
+            let mut rights = SendAncillaryBuffer::new(&mut space);
+            rights.push(SendAncillaryMessage::ScmRights(descriptors));
+            sendmsg(&socket, &[IoSlice::new(text.as_bytes())], &mut rights, SendFlags::empty())?;
+        }
+        Ok(())
+    }
+
     /// Sends a notification, if there is a supervisor.
     pub fn notify(&self, notice: SupervisorNotification) -> io::Result<()> {
         let Some((socket, address)) = &self.socket else { return Ok(()) };
@@ -85,9 +111,15 @@ impl SupervisorNotification {
             }
             Self::Stopping => "STOPPING=1".to_owned(),
             Self::Alive => "WATCHDOG=1".to_owned(),
+            Self::ListenersTaken => format!("FDSTOREREMOVE=1\nFDNAME={STORED_NAME}"),
         }
     }
 }
+
+/// The name of stored listeners in `LISTEN_FDNAMES`.
+pub(super) const STORED_NAME: &str = "stored-listener";
+/// The limit of Linux.
+const MESSAGE_DESCRIPTORS_MAX: usize = 253;
 
 #[cfg(test)]
 mod tests {
