@@ -251,7 +251,7 @@ class Fleet:
                 f"{node.name} was not restarted, because no other node would serve {node.region} without {', '.join(absent)}; "
                 "apply again when they are back, or name them in unreachable_nodes or drained_regions"
             )
-        else:
+        elif peers:
             print(f"warning: {node.region} has no other node, and is unavailable while {node.name} restarts")
         return not absent
 
@@ -270,16 +270,15 @@ class Fleet:
         print(f"{node.name}: {'draining and restarting' if node.host.is_running() else 'starting'}")
         self.started.add(node.region)
         previous = node.last_good() or self.desired[node]
+        is_alone = len(self.nodes) == 1
         try:
-            node.install(self.desired[node])
-            node.start()
+            node.replace(self.desired[node], is_alone)
             checks.soak()
             if load_balancer and not node.is_cordoned():
                 health.wait_for_load_balancer(node.region, load_balancer, self.health["timeout_seconds"] * arrival.NEW_FACTOR)
         except RolloutError as error:
             print(f"{node.name}: rolling back: {error}")
-            node.install(previous)
-            node.start()
+            node.replace(previous, is_alone)
             if isinstance(error, health.Unusable) and checks.also_lacks(error.missing):
                 checks.excuse(error.missing)
                 self.replace_revision(checks, load_balancer)

@@ -60,6 +60,14 @@ class Host(ABC):
     def install(self, package: str) -> None: ...
 
     @abstractmethod
+    def can_upgrade_running(self, package: str) -> bool:
+        """Returns whether the node of a package takes over the listeners of a running one."""
+
+    @abstractmethod
+    def upgrade_running(self, package: str) -> None:
+        """Installs such a package, and restarts the node."""
+
+    @abstractmethod
     def service(self) -> Service: ...
 
     @abstractmethod
@@ -205,6 +213,17 @@ class SshHost(Host):
                 -o DPkg::Lock::Timeout=300 -o DPkg::Options::=--force-confold {package}.deb
         """)
 
+    def can_upgrade_running(self, package: str) -> bool:
+        return self.test(f'dpkg --compare-versions "$(dpkg-deb --field {self.path(package)} Version)" ge "0.6.0~"')
+
+    def upgrade_running(self, package: str) -> None:
+        invocation = "systemctl show graticule --property InvocationID"
+        before = self.shell(invocation)
+        self.install(package)
+        # The package restarts the node, unless the machine's policy-rc.d forbids that.
+        if self.shell(invocation) == before:
+            self.shell("systemctl restart graticule")
+
     def service(self) -> Service:
         shown = self.shell("systemctl show graticule --property ActiveState,Job,LoadState,Result")
         unit = dict(line.partition("=")[::2] for line in shown.splitlines())
@@ -305,6 +324,12 @@ class LocalHost(Host):
 
     def install(self, package: str) -> None:
         self.shell(f"chmod +x {self.path(package)}; ln -f {self.path(package)} {self.path('/graticule')}")
+
+    def can_upgrade_running(self, package: str) -> bool:
+        return False
+
+    def upgrade_running(self, package: str) -> None:
+        raise RolloutError("a local node has no supervisor that keeps its listeners open")
 
     def service(self) -> Service:
         if daemon.is_running(Path(self.root)):

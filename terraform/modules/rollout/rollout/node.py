@@ -194,6 +194,22 @@ class Node:
             self.host.start_waf()
         self.use_installed_admin()
 
+    def replace(self, revision: Revision, is_alone: bool) -> None:
+        """Installs and starts a revision. A fleet's only node serves meanwhile, unless the firewall's engine comes or goes."""
+        package = f"{PACKAGES}/{revision.package}"
+        keeps_engine = (WANTS_WAF in self.host.read(UNIT)) == (WANTS_WAF in revision.files.get(UNIT, ""))
+        if is_alone and keeps_engine and self.host.is_running() and self.host.can_upgrade_running(package):
+            self.host.write(UNCONFIRMED, b"")
+            # The package checks these files before it restarts the node.
+            self.configure(revision)
+            self.host.upgrade_running(package)
+            self.use_installed_admin()
+        else:
+            if is_alone and self.host.is_running():
+                print(f"warning: the fleet has no other node, and is unavailable while {self.name} restarts")
+            self.install(revision)
+        self.start()
+
     def configure(self, revision: Revision) -> None:
         for path, text in revision.files.items():
             self.host.write(path, text.encode())
