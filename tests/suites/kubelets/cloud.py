@@ -5,9 +5,9 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 from cluster import Cluster
 from harness import run
@@ -29,11 +29,12 @@ class Target:
 
     def check(self, address: str, port: int) -> None:
         self.checked_at = time.monotonic()
-        try:
-            urlopen(f"http://{address}:{port}/healthz", timeout=2).close()
-            has_passed = True
-        except OSError:
-            has_passed = False
+        with contextlib.closing(HTTPConnection(address, port, timeout=2)) as connection:
+            try:
+                connection.request("GET", "/healthz")
+                has_passed = connection.getresponse().status == 200
+            except OSError:
+                has_passed = False
         self.contrary_checks = 0 if has_passed == self.is_healthy else self.contrary_checks + 1
         if self.contrary_checks == CHECKS_TO_CHANGE:
             self.is_healthy, self.contrary_checks = has_passed, 0

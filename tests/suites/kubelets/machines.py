@@ -45,10 +45,13 @@ COREFILE = """
 """
 
 
-def start_cluster(directory: Path) -> Cluster:
-    """Returns a cluster whose machines are ready, and have all images. The caller closes it."""
+def start_api_server(directory: Path) -> Cluster:
     # This etcd is too old for the watch cache.
-    cluster = Cluster(directory, CONTROL_PLANE, "--watch-cache=false", "--kubelet-preferred-address-types=InternalIP")
+    return Cluster(directory, CONTROL_PLANE, "--watch-cache=false", "--kubelet-preferred-address-types=InternalIP")
+
+
+def start_machines(cluster: Cluster, directory: Path) -> None:
+    """Returns when the machines are ready, and have all images. They end with the cluster."""
     kubeconfig = cluster.home / "kubeconfig"
     create_network()
     publish_api_server(cluster)
@@ -68,7 +71,6 @@ def start_cluster(directory: Path) -> Cluster:
             database.write_bytes(contents)
         cluster.enter_context(machine(directory / name, cluster))
     eventually("the machines are ready", lambda: run("kubectl", "get", "nodes").count(" Ready ") == len(MACHINES))
-    return cluster
 
 
 def create_network() -> None:

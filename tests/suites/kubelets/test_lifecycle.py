@@ -1,15 +1,17 @@
 """Takes releases of the chart through their life on real kubelets, behind a load balancer that is as slow as AWS's."""
 
 import base64
+import contextlib
 import json
 import time
-from urllib.request import Request, urlopen
+from http.client import HTTPConnection
 
 from cloud import CHECK_INTERVAL_S, Cloud
 from cluster import kubectl
 from guided import HOST, NAME, Guided
 from harness import eventually, run
-from machines import CLIENT, MACHINES, WORK, start_cluster
+from machines import CLIENT, MACHINES, WORK, start_api_server, start_machines
+from traffic import receive
 from visitors import Visitors
 
 FIRST = "graticule"
@@ -24,7 +26,8 @@ HEALING_S_MAX = 60
 class Lifecycle(Guided):
     @classmethod
     def start_cluster(cls) -> None:
-        cls.cluster = cls.enterClassContext(start_cluster(cls.directory))
+        cls.cluster = cls.enterClassContext(start_api_server(cls.directory))
+        start_machines(cls.cluster, cls.directory)
         cls.cloud = cls.enterClassContext(Cloud(cls.cluster, cls.directory))
 
     def setUp(self) -> None:
@@ -193,5 +196,6 @@ class Lifecycle(Guided):
 
 
 def get(address: str, host: str = HOST) -> str:
-    with urlopen(Request(f"http://{address}", headers={"host": host}), timeout=1) as response:
-        return response.read().decode()
+    with contextlib.closing(HTTPConnection(address, timeout=1)) as connection:
+        connection.request("GET", "/", headers={"host": host})
+        return receive(connection)
