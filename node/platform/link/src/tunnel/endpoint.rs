@@ -105,9 +105,17 @@ pub async fn send_from_new_port(
     let local = SocketAddr::new(own_ip, 0);
     let socket = world.net.bind_udp(local)?;
     let mut poller = Arc::clone(&socket).create_io_poller();
-    poll_fn(|context| poller.as_mut().poll_writable(context)).await?;
     let destination = in_family_of(local, destination);
-    socket.try_send(&Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None })
+    let transmit = Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None };
+    loop {
+        match socket.try_send(&transmit) {
+            // The runtime does not know yet that a new socket is writable.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                poll_fn(|context| poller.as_mut().poll_writable(context)).await?;
+            }
+            sent => return sent,
+        }
+    }
 }
 
 fn start(

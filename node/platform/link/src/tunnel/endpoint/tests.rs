@@ -105,3 +105,14 @@ async fn send_from_stray_port() {
 const BODY: [u8; 10_000] = [7; _];
 /// Long enough for what is in flight to be acknowledged, or for its timer to expire.
 const SETTLING: Duration = Duration::from_millis(500);
+
+#[test]
+fn datagram_leaves_a_new_socket_of_the_kernel() {
+    run(async {
+        let receiver = UdpSocket::bind(LOOPBACK).await.unwrap();
+        let address = receiver.local_addr().unwrap();
+        let world = graticule_node_runtime::world::World::system();
+        super::send_from_new_port(&world, address.ip(), address, b"knock").await.unwrap();
+        assert_eq!(receiver.recv(&mut [0; 16]).await.unwrap(), 5);
+    });
+}
