@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_gossip_core::Announcement;
-use graticule_node_mesh::detour::{NodeId, greeted_endpoints};
+use graticule_node_mesh::detour::NodeId;
+use graticule_node_mesh::mesh::greeted_endpoints;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 

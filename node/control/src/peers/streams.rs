@@ -19,7 +19,6 @@ use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::reachability::Knock;
 use super::{Link, Mesh, Role};
 use crate::peer_calls::{CallRefusal, RemoteCall, Reply, TransportError};
 
@@ -167,8 +166,10 @@ impl Mesh {
                     self.admin.admit(&link.peer, &call).map(|call| self.tell_time(call))
                 {
                     time.into_answer()
-                } else if let Some(call) = self.admin.admit::<Knock>(&link.peer, &call) {
-                    self.answer_knock(link, call).await.into_answer()
+                } else if let Some(knocking) =
+                    self.admin.admit(&link.peer, &call).map(|call| self.answer_knock(link, call))
+                {
+                    knocking.await.into_answer()
                 } else {
                     self.on_demand.record_call(&link.peer.node);
                     self.admin.answer(&link.peer, call).await

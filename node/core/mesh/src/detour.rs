@@ -14,7 +14,7 @@ mod routes;
 mod selector;
 mod worker_checks;
 
-pub use dial_only::{DialOnlyPeers, Greeting, Mapping, greeted_endpoints, is_alias};
+pub use dial_only::{DialOnlyPeers, Greeting, Mapping, is_alias};
 pub use echo::{Echo, EchoKind};
 pub use envelope::{ENVELOPE_BYTES, HopKey, NodeId, is_quic};
 pub use halves::{Halves, WHOLE_BYTES_MIN, split};

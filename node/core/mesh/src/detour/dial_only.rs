@@ -4,15 +4,14 @@
 //! addresses are the peer's *mappings*. The socket sends the peer's datagrams there, while QUIC knows the peer by one address
 //! that never changes. So tunnels work in both directions as they do between other nodes, and survive a change of the mapping.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use graticule_gossip_core::{Announcement, Generation, NodeName, View};
+use graticule_gossip_core::{Generation, NodeName, View};
 use graticule_node_atomics::Moment;
 
 use super::NodeId;
-use crate::mesh::worker_address;
 
 /// Where one endpoint of this node reaches one endpoint of a dial-only peer. A NAT may give each pair another port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,20 +163,6 @@ pub fn is_alias(address: SocketAddr) -> bool {
     matches!(address.ip().to_canonical(), IpAddr::V4(ip) if (1..=ALIASES_MAX).contains(&ip.to_bits()))
 }
 
-/// Returns the pairs of endpoints between which either node dials, each with the number at `own` first. Every endpoint of
-/// both nodes is in at least one pair.
-pub fn greeted_endpoints(own: &Announcement, peer: &Announcement) -> BTreeSet<(u8, u8)> {
-    let dialled = |from: &Announcement, to: &Announcement| -> Vec<(u8, u8)> {
-        let pair = |worker: u16| {
-            let offset = worker_address(&from.node, worker, to.mesh)?.port() - to.mesh.base.port();
-            u8::try_from(worker + 1).ok().zip(u8::try_from(offset).ok())
-        };
-        (0..from.mesh.workers).filter_map(pair).collect()
-    };
-    let inbound = dialled(peer, own).into_iter().map(|(there, here)| (here, there));
-    [(0, 0)].into_iter().chain(dialled(own, peer)).chain(inbound).collect()
-}
-
 const ALIASES_MAX: u32 = (1 << 24) - 1;
 /// Several rounds of gossip.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
@@ -188,7 +173,7 @@ const MAPPING_LIFETIME: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use graticule_gossip_core::{Member, MeshAddress};
+    use graticule_gossip_core::{Announcement, Member, MeshAddress};
 
     use super::*;
 
@@ -200,14 +185,14 @@ mod tests {
         "192.168.1.10:7400".parse().unwrap()
     }
 
-    fn announcement(node: &str, workers: u16) -> Announcement {
-        let mesh = MeshAddress { base: private(), workers };
+    fn announcement(node: &str) -> Announcement {
+        let mesh = MeshAddress { base: private(), workers: 1 };
         Announcement::new(name(node), "eu".parse().unwrap(), Generation(1), mesh)
     }
 
     fn view(nodes: &[&str], is_dial_only: bool) -> View {
         let member = |node: &&str| {
-            let announcement = Announcement { is_dial_only, ..announcement(node, 1) };
+            let announcement = Announcement { is_dial_only, ..announcement(node) };
             (name(node), Member { announcement, alive: true })
         };
         View { members: nodes.iter().map(member).collect() }
@@ -285,20 +270,5 @@ mod tests {
         let states =
             [(1, 0), (1, 999), (1, 1_000), (2, 5_000), (2, 6_000)].map(|(start, ms)| state_at(start, ms));
         assert_eq!(states, [(true, true), (true, false), (false, true), (true, true), (false, true)]);
-    }
-
-    #[test]
-    fn greetings_cover_every_endpoint_and_every_dial_for_any_numbers_of_workers() {
-        for (own_workers, peer_workers) in [(1, 1), (1, 8), (8, 1), (3, 5), (64, 64)] {
-            let (site, edge) = (announcement("site", own_workers), announcement("edge", peer_workers));
-            let pairs = greeted_endpoints(&site, &edge);
-            for worker in 0..peer_workers {
-                let dialled = worker_address(&edge.node, worker, site.mesh).unwrap().port() - 7400;
-                assert!(pairs.contains(&(dialled as u8, worker as u8 + 1)));
-            }
-            let own: BTreeSet<_> = pairs.iter().map(|(own, _)| u16::from(*own)).collect();
-            assert!(own.into_iter().eq(0..=own_workers));
-            assert!(pairs.len() <= usize::from(1 + own_workers + peer_workers));
-        }
     }
 }

@@ -1,8 +1,9 @@
 //! Selects the worker of a peer that each worker dials.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use graticule_gossip_core::{MeshAddress, NodeName};
+use graticule_gossip_core::{Announcement, MeshAddress, NodeName};
 
 use super::rendezvous::rank;
 
@@ -14,6 +15,20 @@ use super::rendezvous::rank;
 /// that exists.
 pub fn worker_address(own: &NodeName, worker: u16, peer: MeshAddress) -> Option<SocketAddr> {
     PortChoice::default().address(own, worker, peer)
+}
+
+/// Returns the pairs of endpoints between which either node dials, each with the number at `own` first. Every endpoint of
+/// both nodes is in at least one pair.
+pub fn greeted_endpoints(own: &Announcement, peer: &Announcement) -> BTreeSet<(u8, u8)> {
+    let dialled = |from: &Announcement, to: &Announcement| -> Vec<(u8, u8)> {
+        let pair = |worker: u16| {
+            let offset = worker_address(&from.node, worker, to.mesh)?.port() - to.mesh.base.port();
+            u8::try_from(worker + 1).ok().zip(u8::try_from(offset).ok())
+        };
+        (0..from.mesh.workers).filter_map(pair).collect()
+    };
+    let inbound = dialled(peer, own).into_iter().map(|(there, here)| (here, there));
+    [(0, 0)].into_iter().chain(dialled(own, peer)).chain(inbound).collect()
 }
 
 /// The ports between which a worker dials: the usual ones, or the next ones to try if those are blocked.
@@ -53,7 +68,6 @@ impl PortChoice {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use std::collections::BTreeSet;
 
     fn peer(port: u16, workers: u16) -> MeshAddress {
         MeshAddress { base: SocketAddr::from(([192, 0, 2, 7], port)), workers }
@@ -108,5 +122,24 @@ mod tests {
             .map(|a| a.port())
             .collect();
         assert_eq!(ports, BTreeSet::from([7_001, 7_002, 7_003, 7_004]));
+    }
+
+    #[test]
+    fn greetings_cover_every_endpoint_and_every_dial_for_any_numbers_of_workers() {
+        let announcement = |node: &str, workers| {
+            let generation = graticule_gossip_core::Generation(1);
+            Announcement::new(node.parse().unwrap(), "eu".parse().unwrap(), generation, peer(7400, workers))
+        };
+        for (own_workers, peer_workers) in [(1, 1), (1, 8), (8, 1), (3, 5), (64, 64)] {
+            let (site, edge) = (announcement("site", own_workers), announcement("edge", peer_workers));
+            let pairs = greeted_endpoints(&site, &edge);
+            for worker in 0..peer_workers {
+                let dialled = worker_address(&edge.node, worker, site.mesh).unwrap().port() - 7400;
+                assert!(pairs.contains(&(dialled as u8, worker as u8 + 1)));
+            }
+            let own: BTreeSet<_> = pairs.iter().map(|(own, _)| u16::from(*own)).collect();
+            assert!(own.into_iter().eq(0..=own_workers));
+            assert!(pairs.len() <= usize::from(1 + own_workers + peer_workers));
+        }
     }
 }
