@@ -6,18 +6,24 @@ import subprocess
 from backends import PORT
 from case import NetworkCase
 from harness import ADMIN_PORT, TIMEOUT_S, eventually
-from nodes import BACKENDS, WORKERS, Node
+from nodes import BACKENDS, WORKERS, Node, address_of, router_of
 from sites import Nat
 
 # The CA is a closed port, so the tenant's host has no certificate.
 SETTINGS = (f"workers={WORKERS}", "history.stage_time=1s", "acme.directory=https://127.0.0.1:9/directory")
 FIRST = ("--region", "ash", "--domain", "test", "--email", "ops@example.com")
+PRIMARY = "10.2.0.50"
 
 
 class Joining(NetworkCase):
     def test_site_joins_with_the_usual_command_unless_udp_is_blocked(self) -> None:
         fleet = self.new_fleet(["us-1", "eu-1"], nats={"eu": Nat(has_random_ports=True)})
         edge, office = fleet
+        # As with a floating address, the edge's own datagrams come from another one than the site dials.
+        device = fleet.network.devices[edge.name, router_of("eu")]
+        edge.host.ip(
+            f"address add {PRIMARY}/32 dev {device}", f"route replace {address_of(router_of('eu'))} dev {device} src {PRIMARY}"
+        )
         self.environment = os.environ | {"GRATICULE_CONTEXTS": str(fleet.directory / "contexts.toml")}
 
         self.join(edge, self.invite(edge, *FIRST))

@@ -17,7 +17,8 @@ NATS = {"eu": Nat(), "ap": Nat(has_random_ports=True)}
 TENANTS = ("only-eu", "only-ap", "either")
 CLIENTS = 8
 CUT_S = 6
-EXPECTED_PROBLEMS: set[str] = set()
+# Only two nodes can vote.
+EXPECTED_PROBLEMS = {"few-voters"}
 # The kernel assigns each connection to a worker by chance, so this many reach all workers.
 CONNECTIONS = 16
 

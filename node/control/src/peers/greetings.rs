@@ -51,7 +51,7 @@ impl Mesh {
         for (from, to) in greeted_endpoints(own, peer) {
             let greeting = routes.greeting(NodeId::of(&peer.node), from, to, sent_micros as u64);
             let Some((greeting, port)) = greeting.zip(base.port().checked_add(to.into())) else { return };
-            detours.send(from, SocketAddr::new(base.ip(), port), &greeting);
+            detours.send(from, None, SocketAddr::new(base.ip(), port), &greeting);
         }
     }
 }

@@ -65,7 +65,12 @@ impl Mesh {
         let mut due = Instant::now() + TEST_INTERVAL;
         loop {
             let mut links = self.links.all();
-            links.retain(|link| self.can_test(&link.peer.node));
+            // A firewall's fault can make all nodes dial-only at once. They must notice its end without a public one.
+            let asks_all = public_ip.is_none()
+                && self.is_dial_only()
+                && !links.iter().any(|link| self.can_test(&link.peer.node));
+            let here = self.identity.own().region;
+            links.retain(|link| self.can_test(&link.peer.node) || asks_all && link.peer.region != here);
             let new = links
                 .iter()
                 .filter(|link| link.number > newest_tested && reachability.wants(&link.peer.node));
@@ -146,11 +151,14 @@ impl Mesh {
         self.shared.republish();
     }
 
-    pub(super) async fn answer_knock(&self, link: &Link, call: Knock) -> Option<SocketAddr> {
+    pub(super) fn answer_knock(&self, link: &Link, call: Knock) -> Option<SocketAddr> {
         let Knock { address, token } = call;
         let detours = &self.shared.detours;
         let remote = link.connection.remote_address();
-        let seen_at = detours.routes().mapping(0, remote).map_or(remote, |mapping| mapping.address);
+        let mapping = detours.routes().mapping(0, remote);
+        let seen_at = mapping.map_or(remote, |mapping| mapping.address);
+        // The caller's NAT admits only the address that it has dialled, which may be a secondary one of this machine.
+        let dialled_ip = mapping.map_or_else(|| link.connection.local_ip(), |mapping| mapping.own_ip);
         // With `mesh.dial`, the operator has said how this node reaches the caller.
         if is_alias(seen_at) || self.settings.dial.contains_key(&link.peer.node) {
             return None;
@@ -159,11 +167,11 @@ impl Mesh {
         let own_ip = self.endpoint.local_addr().ok()?.ip();
         let first_worker = SocketAddr::new(address.ip(), address.port().checked_add(1)?);
         for _ in 0..COPIES {
-            send_from_new_port(&self.world, own_ip, address, &unsolicited).await.ok()?;
+            send_from_new_port(&self.world, own_ip, address, &unsolicited).ok()?;
             // A firewall may admit only the mesh ports of peers, and no worker ever sends to a control port.
-            detours.send(0, first_worker, &unsolicited);
+            detours.send(0, dialled_ip, first_worker, &unsolicited);
         }
-        detours.send(0, seen_at, &Echo::knock(!token).encode());
+        detours.send(0, dialled_ip, seen_at, &Echo::knock(!token).encode());
         Some(seen_at)
     }
 }

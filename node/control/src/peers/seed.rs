@@ -98,6 +98,8 @@ impl Mesh {
         &self,
         address: SocketAddr,
     ) -> Result<(Connection, PeerIdentity), PeeringError> {
+        // A dial-only node on this network answers under its alias.
+        let address = self.shared.detours.routes().source(0, address).unwrap_or(address);
         let dial =
             Dial { address, expect: ExpectedPeer::ANY, expected_rtt: SEED_RTT, carries: self.purpose() };
         tunnel::dial(&self.endpoint, &self.identity, dial, |peer| self.admit(peer)).await

@@ -166,10 +166,10 @@ impl Mesh {
                     self.admin.admit(&link.peer, &call).map(|call| self.tell_time(call))
                 {
                     time.into_answer()
-                } else if let Some(knocking) =
+                } else if let Some(seen_at) =
                     self.admin.admit(&link.peer, &call).map(|call| self.answer_knock(link, call))
                 {
-                    knocking.await.into_answer()
+                    seen_at.into_answer()
                 } else {
                     self.on_demand.record_call(&link.peer.node);
                     self.admin.answer(&link.peer, call).await

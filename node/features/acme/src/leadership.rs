@@ -166,11 +166,12 @@ fn due_jobs(
     let other_files: Vec<_> =
         peers.values().filter_map(|peer| Some((&peer.region, peer.files.as_ref()?))).collect();
     let awaited = acme.awaited_hosts(state);
+    let dialled = view.live().filter(|node| !node.is_dial_only).map(|node| node.mesh.base.ip());
     let surroundings = Surroundings {
         node: &acme.node,
         leaders: &state.leaders,
         connected,
-        addresses: &public.chain(view.live().map(|node| node.mesh.base.ip())).collect(),
+        addresses: &public.chain(dialled).collect(),
         agreement,
         accounts: &accounts_of_leaders(acme, state),
         settings: stable_hash(format!("{:?}", (cas, &acme.email, zone))),

@@ -1,7 +1,7 @@
 //! The state of detours that all endpoints of a node share: the routes, the limit on forwarding, and pings.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
@@ -109,15 +109,9 @@ impl Detours {
     }
 
     /// Sends a datagram from the endpoint with the number `endpoint` straight to `destination`.
-    pub fn send(&self, endpoint: u8, destination: SocketAddr, contents: &[u8]) {
+    pub fn send(&self, endpoint: u8, src_ip: Option<IpAddr>, destination: SocketAddr, contents: &[u8]) {
         if let Some(socket) = self.socket(endpoint) {
-            socket.send_as_is(&Transmit {
-                destination,
-                ecn: None,
-                contents,
-                segment_size: None,
-                src_ip: None,
-            });
+            socket.send_as_is(&Transmit { destination, ecn: None, contents, segment_size: None, src_ip });
         }
     }
 

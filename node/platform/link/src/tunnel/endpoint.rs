@@ -1,15 +1,13 @@
 //! Binds QUIC endpoints, which accept and dial on the same UDP port.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
-use graticule_node_runtime::world::{Net, World};
+use graticule_node_runtime::world::{Datagram, Net, World};
 use graticule_node_tls::identity::TunnelSecret;
-use quinn::udp::Transmit;
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use rand::Rng;
@@ -96,26 +94,18 @@ pub fn bind_spare(world: &World, usual: &DetourSocket, secret: &TunnelSecret) ->
 }
 
 /// Sends a datagram from a free port of `own_ip`, to which no NAT or firewall has seen the receiver send anything.
-pub async fn send_from_new_port(
+pub fn send_from_new_port(
     world: &World,
     own_ip: IpAddr,
     destination: SocketAddr,
     contents: &[u8],
 ) -> io::Result<()> {
     let local = SocketAddr::new(own_ip, 0);
-    let socket = world.net.bind_udp(local)?;
-    let mut poller = Arc::clone(&socket).create_io_poller();
-    let destination = in_family_of(local, destination);
-    let transmit = Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None };
-    loop {
-        match socket.try_send(&transmit) {
-            // The runtime does not know yet that a new socket is writable.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                poll_fn(|context| poller.as_mut().poll_writable(context)).await?;
-            }
-            sent => return sent,
-        }
-    }
+    let datagram =
+        Datagram { destination: in_family_of(local, destination), source: None, contents: contents.to_vec() };
+    // Unlike a socket for QUIC, this one sends at once, and logs nothing if a private address has no route.
+    world.net.bind_datagrams(local, false)?.send(&[datagram]);
+    Ok(())
 }
 
 fn start(

@@ -112,7 +112,7 @@ fn datagram_leaves_a_new_socket_of_the_kernel() {
         let receiver = UdpSocket::bind(LOOPBACK).await.unwrap();
         let address = receiver.local_addr().unwrap();
         let world = graticule_node_runtime::world::World::system();
-        super::send_from_new_port(&world, address.ip(), address, b"knock").await.unwrap();
+        super::send_from_new_port(&world, address.ip(), address, b"knock").unwrap();
         assert_eq!(receiver.recv(&mut [0; 16]).await.unwrap(), 5);
     });
 }
