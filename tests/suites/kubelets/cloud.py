@@ -53,7 +53,8 @@ class Cloud(contextlib.AbstractContextManager["Cloud"]):
         metadata = {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
         storage = {"metadata": metadata, "provisioner": "cloud.example/local", "volumeBindingMode": "WaitForFirstConsumer"}
         cluster.call("POST", "/apis/storage.k8s.io/v1/storageclasses", storage)
-        self.threads = [threading.Thread(target=self.repeat, args=(step,)) for step in (self.provide_volumes, self.balance)]
+        steps = self.provide_volumes, self.balance
+        self.threads = [threading.Thread(target=self.repeat, args=(step,), daemon=True) for step in steps]
         for thread in self.threads:
             thread.start()
 

@@ -3,8 +3,10 @@
 import base64
 import contextlib
 import json
+import tempfile
 import time
 from http.client import HTTPConnection
+from pathlib import Path
 
 from cloud import CHECK_INTERVAL_S, Cloud
 from cluster import kubectl
@@ -26,9 +28,11 @@ HEALING_S_MAX = 60
 class Lifecycle(Guided):
     @classmethod
     def start_cluster(cls) -> None:
+        # A failed test searches the class's directory for logs, and should not find those of all containers.
+        disks = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         cls.cluster = cls.enterClassContext(start_api_server(cls.directory))
-        start_machines(cls.cluster, cls.directory)
-        cls.cloud = cls.enterClassContext(Cloud(cls.cluster, cls.directory))
+        start_machines(cls.cluster, disks)
+        cls.cloud = cls.enterClassContext(Cloud(cls.cluster, disks))
 
     def setUp(self) -> None:
         self.cloud.check_interval_s = CHECK_INTERVAL_S
