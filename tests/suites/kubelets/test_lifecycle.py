@@ -3,6 +3,9 @@
 import base64
 import contextlib
 import json
+import os
+import re
+import signal
 import tempfile
 import time
 from http.client import HTTPConnection
@@ -87,6 +90,19 @@ class Lifecycle(Guided):
         self.assertIn("a new history has begun", self.events("Repaired"))
         self.keep_root_key_from_controller()
 
+    def test_history_continues_after_two_voters_are_lost_at_once(self) -> None:
+        self.install_quickly()
+        self.until_all_vote()
+        # Frozen nodes cannot hand their votes over.
+        for command in Path("/proc").glob("[0-9]*/cmdline"):
+            with contextlib.suppress(OSError):
+                if re.search(f"--set=name={NAME}-[12]", command.read_text()):
+                    os.kill(int(command.parent.name), signal.SIGSTOP)
+        self.lose_volumes(1, 2, grace_s=1)
+        self.add_route("later")
+        eventually("the Job reports", lambda: f"continues from {NAME}-0" in self.events("Repaired"))
+        self.until_all_vote()
+
     def test_tenant_of_an_operator_prevents_a_new_history(self) -> None:
         self.install_quickly()
         pool = "pools.eu-central.backends=['kubernetes:shop/api:http']"
@@ -150,9 +166,9 @@ class Lifecycle(Guided):
         self.until_balanced()
         return Visitors(title, self.address, outage_s_max)
 
-    def lose_volumes(self, *numbers: int) -> None:
+    def lose_volumes(self, *numbers: int, grace_s: int = -1) -> None:
         kubectl("delete", "pvc", "-n", FIRST, "--wait=false", *(f"data-{NAME}-{number}" for number in numbers))
-        kubectl("delete", "pods", "-n", FIRST, *(f"{NAME}-{number}" for number in numbers))
+        kubectl("delete", "pods", "-n", FIRST, f"--grace-period={grace_s}", *(f"{NAME}-{number}" for number in numbers))
 
     def add_route(self, name: str) -> None:
         kubectl("create", "ingress", name, "--class=graticule", f"--rule={name}.example/*=api:http")
