@@ -9,6 +9,7 @@ import socket
 import tempfile
 import time
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from cluster import ADDRESS
@@ -156,6 +157,9 @@ class Container(Process):
                 urlopen(f"http://{self.address}:{self.ports[request['port']]}{request['path']}", timeout=10).close()
             else:
                 socket.create_connection((self.address, self.ports[probe["tcpSocket"]["port"]]), timeout=10).close()
+        except HTTPError as response:
+            response.close()
+            return False
         except OSError:
             return False
         return True
