@@ -19,12 +19,13 @@ FROM debian:bookworm-slim
 RUN useradd --uid 10001 --user-group --home-dir /var/lib/graticule --shell /usr/sbin/nologin graticule \
     && install -d -o graticule -g graticule -m 0750 /var/lib/graticule
 # Runtimes pass no capability to a user other than root. This copy of setpriv does, if the container has it. On the node's own
-# file, the capability would keep it from starting in a container without.
+# file, the capability would keep it from starting in a container without. With `no_new_privs`, a process cannot regain the
+# capability, so the shell that runs first must keep it.
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libcap2-bin \
     && rm -rf /var/lib/apt/lists/* \
-    && install -D /usr/bin/setpriv /usr/libexec/graticule/setpriv \
-    && setcap cap_net_bind_service=+ep /usr/libexec/graticule/setpriv
+    && install -D -t /usr/libexec/graticule /bin/sh /usr/bin/setpriv \
+    && setcap cap_net_bind_service=+p /usr/libexec/graticule/sh cap_net_bind_service=+ep /usr/libexec/graticule/setpriv
 # With `--build-arg WAF=true`, the image can also run the engine of the web application firewall.
 ARG WAF=false
 RUN if [ "$WAF" = true ]; then \

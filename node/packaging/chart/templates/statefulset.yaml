@@ -60,7 +60,7 @@ spec:
           {{- if $hasController }}
           # Helm does not know the keys and tokens, which the Job creates.
           command:
-            - sh
+            - {{ ternary "sh" "/usr/libexec/graticule/sh" (empty $hasLowPort) }}
             - -ec
             - |
               read -r operator </etc/graticule/keys/operator.sha256 || [ -n "$operator" ]
