@@ -135,7 +135,8 @@ class Lifecycle(Guided):
         self.sh(f'helm() {{ command helm "$@" $options $([[ "$*" != *"-n {SECOND} "* ]] || echo --set {us}); }}')
         self.follow("kubernetes.md", "Invite a second cluster")
         old = self.pod_addresses()
-        kubectl("delete", "pods", "--all-namespaces", NODES, "--grace-period=1")
+        for namespace in FIRST, SECOND:
+            kubectl("delete", "pods", "-n", namespace, NODES, "--grace-period=1", "--wait=false")
         eventually("all pods have other addresses", lambda: len(set(self.pod_addresses()) - set(old)) == 4)
         eventually("all are connected", lambda: self.admin("status").count("usable") == 3)
         kubectl("create", "ingress", "us", "--class=us", "--rule=us.example/*=api:http")
