@@ -20,6 +20,7 @@ use super::{Link, Mesh};
 use crate::peer_calls::{Access, PeerCall, Reply, encode_call};
 
 /// Makes a node knock at the caller, who announces `address`.
+#[derive(Clone, Copy)]
 pub(super) struct Knock {
     address: SocketAddr,
     token: u64,
