@@ -82,7 +82,9 @@ class Kubelet(contextlib.AbstractContextManager):
             return
         ready = workload.poll()
         if ready != is_ready(pod) or "podIP" not in pod["status"]:
-            status = {"phase": "Running", "podIP": workload.address, "conditions": [{"type": "Ready", "status": str(ready)}]}
+            # An update counts `minReadySeconds` from this time, and waits for ever without it.
+            condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": time.strftime("%FT%TZ", time.gmtime())}
+            status = {"phase": "Running", "podIP": workload.address, "conditions": [condition]}
             self.cluster.call("PATCH", f"{path}/status", {"status": status})
 
     def write_hosts(self, pods):
