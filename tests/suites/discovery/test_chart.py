@@ -251,7 +251,7 @@ class Chart(Guided):
         (path,) = [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"] if mount["name"] == volume]
         self.assertIn(f'archive = {{ "secret_file" = "{path}/secret", "url" = "s3://example" }}', render(values))
         self.assertIn("a.example/role: eu", render(values))
-        self.assertEqual(pod["terminationGracePeriodSeconds"], 65)
+        self.assertEqual(pod["terminationGracePeriodSeconds"], 55 + 25)
         self.assertNotRegex(render({"controller": {"enabled": True}}), "archive|awaitRestore")
 
     def test_default_certificate_is_a_mounted_secret_or_self_signed(self) -> None:
