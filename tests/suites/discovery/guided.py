@@ -48,6 +48,10 @@ class Guided(Case):
             if not re.search("docker|port-forward", step.commands):
                 cls.sh(step.commands)
 
+    def until_set_up(self, namespace: str) -> None:
+        """Waits only for the setup Job. One of the CronJob may come and go, and fails if it must not repair."""
+        self.sh(f"kubectl wait -n {namespace} job -l app.kubernetes.io/name=graticule-bootstrap --for=condition=Complete --timeout=5m")
+
     def nodes(self, namespace: str = "shop") -> list[Container]:
         containers = self.kubelet.workloads(Container, namespace)
         return [each for each in containers if each.ready and each.container["name"] == "graticule"]

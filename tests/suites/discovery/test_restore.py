@@ -46,7 +46,7 @@ class Restore(Guided):
         access = "--admin=https://127.0.0.1:9901", f"--admin-ca={node.home}/admin-tls/default.pem", f"--token={token}"
         key = self.sh("realpath authority/root.key").strip()
         self.assertIn("restored history", node.execute("snapshot", "restore", "--key", key, *access))
-        self.sh(f"kubectl wait -n {NAMESPACE} job --all --for=condition=Complete --timeout=5m")
+        self.until_set_up(NAMESPACE)
         self.until_served()
         kubectl("create", "ingress", "later", "--class=graticule", "--rule=later.example/*=api:http")
         self.until_served("later.example")
