@@ -11,7 +11,7 @@ from sites import Nat
 
 # The CA is a closed port, so the tenant's host has no certificate.
 SETTINGS = (f"workers={WORKERS}", "history.stage_time=1s", "acme.directory=https://127.0.0.1:9/directory")
-FIRST = ("--region", "ash", "--domain", "test", "--email", "ops@example.com")
+FIRST = ("--region", "ash", "--domain", "app.test", "--email", "ops@example.com")
 PRIMARY = "10.2.0.50"
 
 
@@ -39,7 +39,7 @@ class Joining(NetworkCase):
         eventually("the site is a member", lambda: "dials out only" in self.graticule("status").stdout)
 
         self.graticule("tenant", "add", "acme", "--plan", "standard", "--allow", "any")
-        edge.until_outcome("acme", "eu")
+        edge.until_outcome("acme.app", "eu")
         self.assertIn("dials out only", self.graticule("why", "--tenant", "acme").stdout)
 
     def invite(self, node: Node, *options: str) -> str:

@@ -16,7 +16,8 @@ EDGES = ("us-1", "us-2")
 NATS = {"eu": Nat(), "ap": Nat(has_random_ports=True)}
 TENANTS = ("only-eu", "only-ap", "either")
 CLIENTS = 8
-CUT_S = 6
+# Longer than a tunnel outlasts an outage, so that payments in flight are lost.
+CUT_S = 30
 # Only two nodes can vote.
 EXPECTED_PROBLEMS = {"few-voters"}
 # The kernel assigns each connection to a worker by chance, so this many reach all workers.
@@ -99,7 +100,7 @@ class Members(SitesCase):
         time.sleep(NATS["eu"].idle_timeout_s * 1.5)
         body = bytes(range(256)) * 1000
         for region in NATS:
-            response = fleet["us-2"].request(f"only-{region}", "/upload", body)
+            response = fleet["us-2"].request(f"only-{region}", f"/upload/{region}", body)
             self.assertEqual((response.outcome, response.body), (region, body))
 
         self.assertLessEqual(set(fleet["us-1"].get_json("/v1/history")["voters"]), set(EDGES))
