@@ -38,7 +38,7 @@ class Joining(NetworkCase):
         office.start()
         eventually("the site is a member", lambda: "dials out only" in self.graticule("status").stdout)
 
-        self.graticule("tenant", "add", "acme", "--plan", "standard", "--allow", "any")
+        self.graticule("tenant", "add", "acme", "--plan", "standard", "--allow", "any", "redirect_http=false")
         edge.until_outcome("acme.app", "eu")
         self.assertIn("dials out only", self.graticule("why", "--tenant", "acme").stdout)
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use graticule_gossip_core::{Generation, NodeName, View};
+use graticule_gossip_core::{Announcement, Generation, NodeName, View};
 use graticule_node_atomics::Moment;
 
 use super::NodeId;
@@ -49,6 +49,8 @@ struct DialOnlyPeer {
     /// The peer's process, and since when this node knows it as dial-only.
     start: Option<(Generation, Moment)>,
     is_settled: bool,
+    /// The address with which it has last announced that it is dial-only, and when.
+    announced: Option<(SocketAddr, Moment)>,
 }
 
 impl DialOnlyPeers {
@@ -69,9 +71,7 @@ impl DialOnlyPeers {
             }
         }
         self.peers.retain(|node, peer| {
-            // A greeting can overtake gossip.
-            let is_greeting = peer.greetings.iter().any(|(_, at)| now.since(*at) < SILENCE_MAX);
-            let member = view.member(node).filter(|member| member.announcement.is_dial_only || is_greeting);
+            let member = view.member(node).filter(|member| peer.remains(&member.announcement, now));
             is_changed |= member.is_none_or(|member| peer.age(member.announcement.generation, now));
             member.is_some()
         });
@@ -142,12 +142,24 @@ impl DialOnlyPeers {
         self.peers.entry(node.clone()).or_insert_with(|| {
             self.aliases_given = self.aliases_given % ALIASES_MAX + 1;
             let alias = (!is_direct(node)).then_some(Ipv4Addr::from_bits(self.aliases_given));
-            DialOnlyPeer { alias, greetings: Vec::new(), start: None, is_settled: false }
+            DialOnlyPeer { alias, greetings: Vec::new(), start: None, is_settled: false, announced: None }
         })
     }
 }
 
 impl DialOnlyPeer {
+    /// Returns whether the peer still counts as dial-only. A new process must find that out again, and a new alias would end the
+    /// tunnels that it has opened by then.
+    fn remains(&mut self, announcement: &Announcement, now: Moment) -> bool {
+        let address = announcement.mesh.base;
+        if announcement.is_dial_only {
+            self.announced = Some((address, now));
+        }
+        // A greeting can overtake gossip.
+        self.greetings.iter().any(|(_, at)| now.since(*at) < SILENCE_MAX)
+            || self.announced.is_some_and(|(known, at)| known == address && now.since(at) < DETECTION_TIME)
+    }
+
     /// Applies what depends on time, and returns whether anything has changed.
     fn age(&mut self, generation: Generation, now: Moment) -> bool {
         let before = (self.greetings.len(), self.is_settled);
@@ -164,6 +176,8 @@ pub fn is_alias(address: SocketAddr) -> bool {
 }
 
 const ALIASES_MAX: u32 = (1 << 24) - 1;
+/// A new process finds out within this time whether it is dial-only.
+const DETECTION_TIME: Duration = Duration::from_secs(10);
 /// Several rounds of gossip.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
 /// A peer greets at least twice in this time.
@@ -173,7 +187,7 @@ const MAPPING_LIFETIME: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use graticule_gossip_core::{Announcement, Member, MeshAddress};
+    use graticule_gossip_core::{Member, MeshAddress};
 
     use super::*;
 
@@ -255,6 +269,23 @@ mod tests {
             assert_eq!(state_at(2_000), (true, 1));
             assert_eq!(state_at(20_000), (is_announced, usize::from(is_announced)));
             assert_eq!(state_at(30_000), (is_announced, 0));
+        }
+    }
+
+    #[test]
+    fn restarted_peer_keeps_its_alias_while_it_tests_itself_unless_it_has_moved() {
+        for has_moved in [false, true] {
+            let mut peers = DialOnlyPeers::default();
+            let mut has_alias_at = |view: &View, ms| {
+                peers.review(view, &name("own"), |_| false, Moment::from_millis(ms));
+                is_alias(peers.address(&name("a"), private()))
+            };
+            assert!(has_alias_at(&view(&["a"], true), 60_000));
+            let mut restarted = view(&["a"], false);
+            if has_moved {
+                restarted.members.get_mut(&name("a")).unwrap().announcement.mesh.base.set_port(7500);
+            }
+            assert_eq!([69_000, 70_000].map(|ms| has_alias_at(&restarted, ms)), [!has_moved, false]);
         }
     }
 
