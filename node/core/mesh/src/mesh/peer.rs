@@ -84,6 +84,12 @@ impl Peer {
         }
     }
 
+    /// Makes the peer awaited as if its tunnel had ended at `start`, as this node's restart has done.
+    #[must_use]
+    pub fn lost_since(self, start: Moment) -> Self {
+        Self { lost_at: Some(start), ..self }
+    }
+
     /// Handles a new tunnel. The handshake counts as a response, and reports from earlier tunnels are
     /// discarded.
     pub fn connected(&mut self, now: Moment) {

@@ -39,6 +39,7 @@ pub struct Tracker {
     regions: Regions,
     own_load: f32,
     preference: PreferenceMachine,
+    started_at: Moment,
     next_update: Moment,
     changed: bool,
     state: Arc<MeshState>,
@@ -58,6 +59,7 @@ impl Tracker {
             regions: Regions::new(here, fleet),
             own_load: 0.0,
             preference: PreferenceMachine::default(),
+            started_at: now,
             next_update: now,
             changed: true,
             state: Arc::default(),
@@ -86,7 +88,7 @@ impl Tracker {
             None => {}
         }
         let id = self.free_id()?;
-        let peer = Peer::new(self.regions.rtt_guess(region));
+        let peer = Peer::new(self.regions.rtt_guess(region)).lost_since(self.started_at);
         self.members.insert(id, Member::new(node.clone(), region.clone(), peer));
         self.changed = true;
         Some(id)

@@ -74,6 +74,14 @@ fn initial_costs_follow_from_distance() {
 }
 
 #[test]
+fn requests_wait_for_the_peers_of_a_node_that_has_just_started() {
+    let mut tracker = tracker();
+    tracker.add(&name("a"), &region_name(1)).unwrap();
+    tracker.handle_timeout(at(100), Duration::ZERO);
+    assert_eq!(tracker.poll_state().unwrap().regions[1].peers[0].awaited_until, Some(at(8_000)));
+}
+
+#[test]
 fn region_has_lowest_rtt_and_mean_load_of_its_nodes() {
     let mut tracker = tracker();
     add(&mut tracker, "b", 1, 30, 0.9);
