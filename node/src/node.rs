@@ -46,6 +46,7 @@ mod unreadable_files;
 mod warnings;
 mod worker;
 
+pub(crate) use check::tcp_addresses;
 pub use fault::StartError;
 use saved_buckets::BucketFile;
 pub(crate) use worker::workers;

@@ -8,7 +8,8 @@ use super::{AdminOptions, Failure};
 
 /// A cordon does not count, because a restart would not end it.
 pub(super) fn run(admin: &AdminOptions) -> Result<(), Failure> {
-    let mut state = block_on(call_as(admin.at(), &client::ready()))??;
+    let node = admin.access.at_named_node("give its address with --admin")?;
+    let mut state = block_on(call_as(node, &client::ready()))??;
     state.reasons.retain(|reason| reason != "cordoned");
     state.ready = state.reasons.is_empty();
     if admin.json {

@@ -1,6 +1,5 @@
 //! Keeps the node's listeners open in its supervisor during a restart, so that clients wait instead of being refused.
 
-use std::net::SocketAddr;
 use std::os::fd::AsFd;
 
 use graticule_node_cli::output::Failure;
@@ -8,19 +7,12 @@ use graticule_node_config::config::NodeConfig;
 use graticule_node_mesh::shutdown::ShutdownInput;
 use graticule_node_runtime::world::{InheritedSockets, Supervisor};
 
-use crate::node::Node;
+use crate::node::{Node, tcp_addresses};
 
 /// Closes the stored sockets that the configuration no longer has. Fails if the node would not accept connections from a socket
 /// of socket activation: its clients would wait forever.
 pub(super) fn check(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), Failure> {
-    let https = config.ingress.https.as_ref().map(|(address, _)| *address);
-    let mut configured: Vec<SocketAddr> = [config.ingress.http, config.admin.listen]
-        .into_iter()
-        .chain(https)
-        .chain(config.admin.tenant_api)
-        .chain(config.ingress.named_addresses())
-        .chain(config.ingress.tcp.iter().copied())
-        .collect();
+    let mut configured = tcp_addresses(config);
     if let Some(address) = sockets.unused(&configured) {
         return Err(Failure::Failed(format!(
             "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.listeners, ingress.tcp, admin.listen \

@@ -1,7 +1,8 @@
 //! Checks a node's configuration and the files that it names, for `graticule check`.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -57,7 +58,33 @@ pub(super) fn obstacles(world: &World, config: &NodeConfig) -> Vec<StartError> {
     errors.extend(read_certificates(world, config).err());
     errors.extend(load_admin_certificates(world, config, None).err());
     errors.extend(check.setting_faults());
+    // Only a history needs the data directory at once. A missing one is created.
+    if let Err(error) = world.disk.list(&config.data)
+        && config.history.is_some()
+        && error.kind() != ErrorKind::NotFound
+    {
+        errors.push(StartError::Data(config.data.clone(), error));
+    }
+    let is_foreign =
+        |ip: IpAddr| !ip.is_unspecified() && world.net.is_local(ip).is_ok_and(|is_local| !is_local);
+    let listeners = tcp_addresses(config)
+        .into_iter()
+        .chain([config.mesh.listen])
+        .filter(|address| is_foreign(address.ip()));
+    errors.extend(listeners.map(|address| StartError::Listen(address, ErrorKind::AddrNotAvailable.into())));
     errors
+}
+
+/// Returns the addresses of the TCP listeners that socket activation can provide.
+pub(crate) fn tcp_addresses(config: &NodeConfig) -> Vec<SocketAddr> {
+    let https = config.ingress.https.as_ref().map(|(address, _)| *address);
+    [config.ingress.http, config.admin.listen]
+        .into_iter()
+        .chain(https)
+        .chain(config.admin.tenant_api)
+        .chain(config.ingress.named_addresses())
+        .chain(config.ingress.tcp.iter().copied())
+        .collect()
 }
 
 /// The check of one configuration.
@@ -320,7 +347,7 @@ impl<'a> Check<'a> {
             path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let error = match (self.world.disk.list(directory), self.world.disk.list(path)) {
             (Err(error), _) => error,
-            (_, Ok(_)) => std::io::ErrorKind::IsADirectory.into(),
+            (_, Ok(_)) => ErrorKind::IsADirectory.into(),
             _ => return None,
         };
         Some(StartError::AccessLog(path.clone(), error))

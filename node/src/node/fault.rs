@@ -58,6 +58,9 @@ pub enum StartError {
     /// A setting of the archive cannot be used.
     #[error(transparent)]
     Archive(#[from] OpenError),
+    /// The data directory cannot be read.
+    #[error("cannot use {0} as the data directory: {1}")]
+    Data(PathBuf, io::Error),
     /// The history of documents cannot be opened.
     #[error("cannot open the history of the fleet's documents: {0}")]
     History(HistoryStartError),
@@ -140,6 +143,7 @@ impl StartError {
             Self::Certificates(_) => Some("ingress.certificates"),
             Self::AdminCertificates(_) => Some("admin.certificates"),
             Self::SigningKey(_) => Some("admin.signing_key"),
+            Self::Data(..) => Some("data"),
             Self::History(_) => Some("history"),
             Self::Acme(_) => Some("acme"),
             Self::Geo(_) => Some("geo.databases"),

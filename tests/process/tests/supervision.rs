@@ -178,6 +178,18 @@ fn refused_document_fails_the_reload_and_the_check() {
     });
 }
 
+#[test]
+fn check_fails_for_an_address_of_another_machine() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = prepared().await;
+        let mut check = Command::new(graticule_tests::graticule());
+        check.args(["node", "--check", "--set", "ingress.http=192.0.2.99:80", "--config"]);
+        let checked = check.arg(fleet.nodes[0].configuration()).output().expect("it runs");
+        let errors = String::from_utf8_lossy(&checked.stderr);
+        assert!(!checked.status.success() && errors.contains("192.0.2.99:80"), "{errors}");
+    });
+}
+
 /// Prepares two nodes of one fleet, but does not start them.
 async fn prepared() -> Fleet {
     let plan = Plan::new([EU_CENTRAL, US_EAST])
