@@ -361,7 +361,7 @@ impl Navigator<'_> {
                 }
                 mesh.tracking.detoured(node, *rtt);
                 mesh.links.reached(node.clone());
-            } else {
+            } else if !self.lacks_direct_path(node) {
                 tracing::info!(%node, "tunnels take the direct path again");
             }
         }

@@ -29,6 +29,12 @@ pub(crate) fn findings(reports: &Reports) -> Vec<Finding> {
         .iter()
         .filter_map(|(ends, link)| Some((*ends, link.fault(region(ends.0)?, region(ends.1)?)?)))
         .collect();
+    // The line of an office adds a delay that no distance explains.
+    let is_site =
+        |name: &str| reports.nodes.iter().any(|node| node.dial_only && node.region.as_str() == name);
+    faults.retain(|(one, other), fault| {
+        !(matches!(fault, LinkFault::Slow { .. }) && (is_site(one) || is_site(other)))
+    });
     let mut findings = Vec::from_iter(blocked_tunnels(&tunnels, &links));
     findings.extend(blocked_ports(&tunnels));
     findings.extend(detours(&tunnels));

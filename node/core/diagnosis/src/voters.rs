@@ -41,10 +41,11 @@ fn absent_voters(reports: &Reports) -> Option<Finding> {
 /// Finds a majority that ends with the loss of one machine, even if all voters respond.
 fn few_voters(reports: &Reports) -> Option<Finding> {
     let history = reports.history.as_ref().filter(|history| matches!(history.voters.len(), 1 | 2))?;
-    let reason = if reports.nodes.iter().filter(|node| node.alive).count() < 3 {
-        "the fleet has fewer than three nodes"
-    } else if reports.nodes.iter().filter(|node| node.alive && !node.dial_only).count() < 3 {
+    let is_small = reports.nodes.iter().filter(|node| node.alive && !node.dial_only).count() < 3;
+    let reason = if is_small && reports.nodes.iter().any(|node| node.dial_only) {
         "fewer than three nodes can be dialled, and the others get no vote"
+    } else if is_small {
+        "the fleet has fewer than three nodes"
     } else if history.automatic_voters {
         "the leader adds voters once three nodes of this release have followed it for 10 s"
     } else {

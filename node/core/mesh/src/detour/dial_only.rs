@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use graticule_gossip_core::{Announcement, Generation, NodeName, View};
+use graticule_gossip_core::{Announcement, Generation, Member, NodeName, View};
 use graticule_node_atomics::Moment;
 
 use super::NodeId;
@@ -49,7 +49,7 @@ struct DialOnlyPeer {
     /// The peer's process, and since when this node knows it as dial-only.
     start: Option<(Generation, Moment)>,
     is_settled: bool,
-    /// The address with which it has last announced that it is dial-only, and when.
+    /// The address at which gossip has last shown that it cannot be dialled, and when.
     announced: Option<(SocketAddr, Moment)>,
 }
 
@@ -64,14 +64,24 @@ impl DialOnlyPeers {
         now: Moment,
     ) -> bool {
         let mut is_changed = false;
+        // A peer with this node's own address is at another site, unless it is this node's predecessor.
+        let here = view.member(own).map(|member| &member.announcement);
+        let is_hidden = |peer: &Announcement| {
+            let shares_address = |here: &Announcement| {
+                here.mesh.base == peer.mesh.base && (here.is_dial_only || here.region != peer.region)
+            };
+            peer.is_dial_only || here.is_some_and(shares_address)
+        };
         for (node, member) in &view.members {
-            if member.announcement.is_dial_only && node != own && !self.contains(node) {
+            if is_hidden(&member.announcement) && node != own && !self.contains(node) {
                 self.add(node, &is_direct);
                 is_changed = true;
             }
         }
         self.peers.retain(|node, peer| {
-            let member = view.member(node).filter(|member| peer.remains(&member.announcement, now));
+            let member = view.member(node).filter(|Member { announcement, .. }| {
+                peer.remains(is_hidden(announcement), announcement.mesh.base, now)
+            });
             is_changed |= member.is_none_or(|member| peer.age(member.announcement.generation, now));
             member.is_some()
         });
@@ -150,9 +160,8 @@ impl DialOnlyPeers {
 impl DialOnlyPeer {
     /// Returns whether the peer still counts as dial-only. A new process must find that out again, and a new alias would end the
     /// tunnels that it has opened by then.
-    fn remains(&mut self, announcement: &Announcement, now: Moment) -> bool {
-        let address = announcement.mesh.base;
-        if announcement.is_dial_only {
+    fn remains(&mut self, is_hidden: bool, address: SocketAddr, now: Moment) -> bool {
+        if is_hidden {
             self.announced = Some((address, now));
         }
         // A greeting can overtake gossip.
@@ -187,7 +196,7 @@ const MAPPING_LIFETIME: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use graticule_gossip_core::{Member, MeshAddress};
+    use graticule_gossip_core::MeshAddress;
 
     use super::*;
 
@@ -286,6 +295,20 @@ mod tests {
                 restarted.members.get_mut(&name("a")).unwrap().announcement.mesh.base.set_port(7500);
             }
             assert_eq!([69_000, 70_000].map(|ms| has_alias_at(&restarted, ms)), [!has_moved, false]);
+        }
+    }
+
+    #[test]
+    fn peer_of_another_region_with_the_own_address_is_never_dialled_there() {
+        let mut peers = DialOnlyPeers::default();
+        let mut view = view(&["abroad", "own", "predecessor"], false);
+        view.members.get_mut(&name("abroad")).unwrap().announcement.region = "us".parse().unwrap();
+        for ms in [0, 60_000] {
+            peers.review(&view, &name("own"), |_| false, Moment::from_millis(ms));
+            assert_eq!(
+                ["abroad", "predecessor"].map(|node| is_alias(peers.address(&name(node), private()))),
+                [true, false]
+            );
         }
     }
 

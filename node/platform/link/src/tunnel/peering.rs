@@ -213,14 +213,17 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
             let result = handshake(connecting, &*admit).await;
             drop(in_flight);
             match result {
-                Ok((connection, peer)) if is_of_unsupported_release(&connection) => {
+                Ok(None) => tracing::debug!(%from, "a peer has given up a handshake"),
+                Ok(Some((connection, peer))) if is_of_unsupported_release(&connection) => {
                     refusal::UNSUPPORTED_RELEASE.close(&connection);
                     // The endpoints of the workers would repeat the line.
                     if is_control && limiter.note_unsupported(&peer.node) {
                         tracing::warn!(node = %peer.node, %from, "refused a node older than 0.5.0; upgrade it through 0.5.0");
                     }
                 }
-                Ok((connection, peer)) => admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await,
+                Ok(Some((connection, peer))) => {
+                    admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await
+                }
                 Err(error) => refused(&limiter, from, error),
             }
         });
@@ -257,16 +260,23 @@ fn is_stray(error: &ConnectionError) -> bool {
     matches!(error, ConnectionError::TransportError(error) if error.code == TransportErrorCode::PROTOCOL_VIOLATION)
 }
 
+/// Returns `None` if the peer gives up, as it does when it learns of a better address.
 async fn handshake(
     connecting: Connecting,
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
-) -> Result<(Connection, PeerIdentity), PeeringError> {
-    let connection = timeout(CONNECT_DEADLINE, connecting)
-        .await
-        .map_err(|_| PeeringError::Silent { waited: CONNECT_DEADLINE })?
-        .map_err(|error| PeeringError::Refused(close_text(&error)))?;
+) -> Result<Option<(Connection, PeerIdentity)>, PeeringError> {
+    let result = timeout(CONNECT_DEADLINE, connecting).await;
+    let connection = match result.map_err(|_| PeeringError::Silent { waited: CONNECT_DEADLINE })? {
+        Ok(connection) => connection,
+        Err(ConnectionError::ConnectionClosed(close))
+            if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
+        {
+            return Ok(None);
+        }
+        Err(error) => return Err(PeeringError::Refused(close_text(&error))),
+    };
     let peer = admitted(&connection, admit)?;
-    Ok((connection, peer))
+    Ok(Some((connection, peer)))
 }
 
 /// Maximum duration of a handshake.
