@@ -222,7 +222,7 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
                     }
                 }
                 Ok(Some((connection, peer))) => {
-                    admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await
+                    admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await;
                 }
                 Err(error) => refused(&limiter, from, error),
             }
