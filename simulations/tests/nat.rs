@@ -394,7 +394,7 @@ fn with_fleet(scenario: Scenario, test: impl AsyncFnOnce(&Fleet) + Send + 'stati
     .unwrap();
 }
 
-/// Starts a backend in the office that accepts WebSockets, and returns the bytes that it gets.
+/// Starts a backend in the office that accepts upgrades, and returns the bytes that it gets.
 fn start_echo_backend(simulation: &Simulation) -> Process {
     let address: SocketAddr = ECHO_BACKEND.parse().unwrap();
     let host = simulation.host("echo", Coordinates::new(50.11, 8.68).unwrap(), &[address.ip()]).unwrap();
