@@ -141,8 +141,9 @@ class Install(Guided):
             self.assertIn(eventually(f"{host} is served", lambda at=listener: post(at, host)), self.kubelet.apps())
 
     def generated(self) -> str:
-        own = "--selector=app.kubernetes.io/managed-by=graticule-bootstrap"
-        return kubectl("get", "secrets", "-n", FIRST, own, "-o=jsonpath={range .items[*]}{.metadata.name}{.data}{end}")
+        """Returns the keys and tokens that the Job has created. Its record of the history changes with the history."""
+        own = "--selector=app.kubernetes.io/managed-by=graticule-bootstrap", f"--field-selector=metadata.name!={NAME}-history"
+        return kubectl("get", "secrets", "-n", FIRST, *own, "-o=jsonpath={range .items[*]}{.metadata.name}{.data}{end}")
 
     def admin(self, *arguments: str) -> str:
         node = self.nodes(FIRST)[0]
