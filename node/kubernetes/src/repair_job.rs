@@ -20,6 +20,7 @@ pub(crate) async fn watch(environment: &Environment, name: &str) {
     let Environment { admin, client, health, .. } = environment;
     let jobs = Api::<CronJob>::default_namespaced(client.clone());
     let mut recorded = (false, 0);
+    let mut starts_due: u8 = 0;
     let mut starts = 0;
     sleep(SETUP_TIME).await;
     loop {
@@ -29,13 +30,16 @@ pub(crate) async fn watch(environment: &Environment, name: &str) {
         }
         // The Job must learn of other tenants and of new rules while the history still exists.
         let current = (health.other_tenants.get() > 0, health.shared_version.get());
-        if !admin.suspects_lost_volumes().await && current == recorded {
+        if current != recorded {
+            (recorded, starts_due) = (current, STARTS_PER_CHANGE);
+        }
+        if !admin.suspects_lost_volumes().await && starts_due == 0 {
             starts = 0;
             continue;
         }
         let missed = Patch::Merge(json!({"status": {"lastScheduleTime": Time(now() - MISSED_TIME)}}));
         match jobs.patch_status(name, &PatchParams::default(), &missed).await {
-            Ok(_) => recorded = current,
+            Ok(_) => starts_due = starts_due.saturating_sub(1),
             Err(error) => tracing::warn!(name, %error, "cannot start the repair Job"),
         }
         sleep(BACKOFF.delay(starts)).await;
@@ -45,6 +49,8 @@ pub(crate) async fn watch(environment: &Environment, name: &str) {
 
 /// After an installation, the setup Job is about to begin the history.
 const SETUP_TIME: Duration = Duration::from_secs(15);
+/// Kubernetes skips a run while the previous Job, which has the same name, is finished but not yet deleted.
+const STARTS_PER_CHANGE: u8 = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the chart's schedule.
 const MISSED_TIME: Duration = Duration::from_hours(2);

@@ -52,8 +52,6 @@ enum Obstacle {
     OtherMember(String),
     #[error("the history is lost, and had {0}, which the controller would not publish again; {BY_HAND}")]
     Irreplaceable(String),
-    #[error("the history is lost, and the Job has no record of it; {BY_HAND}")]
-    NoRecord,
     #[error("the history is lost, and controller.awaitRestore is set; run `graticule snapshot restore`")]
     AwaitsRestore,
 }
@@ -74,8 +72,9 @@ pub(super) async fn attempt(settings: &Settings, store: &Store) -> anyhow::Resul
     if settings.cluster.replicas == 0 {
         return Ok(());
     }
-    let record = Record::read(settings, store).await?;
-    let done = match decide(settings, record.as_ref(), &pods).map_err(Obstacle::into_error)? {
+    // Without a record, the setup Job is still at work.
+    let Some(record) = Record::read(settings, store).await? else { return Ok(()) };
+    let done = match decide(settings, &record, &pods).map_err(Obstacle::into_error)? {
         Repair::Recover(pod) => {
             fleet.sign(pod, "recovering the history", &["history", "recover", "--others-are-gone"]).await?;
             format!("most voters have lost their volumes; the history continues from {pod}")
@@ -96,13 +95,13 @@ pub(super) async fn attempt(settings: &Settings, store: &Store) -> anyhow::Resul
 }
 
 /// Selects the repair for `pods`, of which none has a leader.
-fn decide<'p>(settings: &Settings, record: Option<&Record>, pods: &'p [Pod]) -> Result<Repair<'p>, Obstacle> {
+fn decide<'p>(settings: &Settings, record: &Record, pods: &'p [Pod]) -> Result<Repair<'p>, Obstacle> {
     let answer =
         |pod: &'p Pod| Ok((pod, pod.history.as_ref().ok_or_else(|| Obstacle::Silent(pod.name.clone()))?));
     let answers: Vec<_> = pods.iter().map(answer).collect::<Result<_, Obstacle>>()?;
     // Of several that are equally new, this is the first, at which the setup Job also begins a history.
     let newest = answers.iter().rev().max_by_key(|(_, history)| (history.index, history.has_vote));
-    let (best, newest) = *newest.ok_or(Obstacle::NoRecord)?;
+    let (best, newest) = *newest.ok_or(Obstacle::VotersRemain)?;
     if answers.iter().any(|(_, history)| history.index > 0 && history.id != newest.id) {
         return Err(Obstacle::Conflict);
     }
@@ -114,7 +113,6 @@ fn decide<'p>(settings: &Settings, record: Option<&Record>, pods: &'p [Pod]) -> 
     if 2 * lost.len() < newest.voters.len() {
         return Err(Obstacle::VotersRemain);
     }
-    let record = record.ok_or(Obstacle::NoRecord)?;
     let is_same = |pod: &Pod| pod.claim.as_ref().is_none_or(|claim| record.claims.contains(claim));
     if let Some((pod, _)) = lost.into_iter().find(|(pod, _)| is_same(pod)) {
         return Err(Obstacle::SameVolume(pod.name.clone()));
@@ -141,7 +139,7 @@ impl Obstacle {
     /// Returns an error that ends the Job, unless the obstacle may pass by itself.
     fn into_error(self) -> anyhow::Error {
         match self {
-            Self::Silent(_) | Self::VotersRemain | Self::SameVolume(_) | Self::NoRecord => self.into(),
+            Self::Silent(_) | Self::VotersRemain | Self::SameVolume(_) => self.into(),
             _ => InvalidSettings(self.to_string()).into(),
         }
     }

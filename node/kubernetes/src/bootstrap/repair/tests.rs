@@ -50,7 +50,7 @@ fn history_is_repaired_only_if_its_copies_are_provably_lost() {
         ("eue", Err(Obstacle::SameVolume("n-1".to_owned()))),
         ("vcu", Err(Obstacle::SameVolume("n-2".to_owned()))),
     ] {
-        assert_eq!(decide(&settings(), Some(&record()), &pods(letters)), expected, "{letters}");
+        assert_eq!(decide(&settings(), &record(), &pods(letters)), expected, "{letters}");
     }
 }
 
@@ -58,25 +58,18 @@ fn history_is_repaired_only_if_its_copies_are_provably_lost() {
 fn newest_copy_is_continued_unless_the_histories_differ() {
     let mut pods = pods("vcc");
     pods[2].history.as_mut().unwrap().index = 10;
-    assert_eq!(decide(&settings(), Some(&record()), &pods), Ok(Repair::Recover("n-2")));
+    assert_eq!(decide(&settings(), &record(), &pods), Ok(Repair::Recover("n-2")));
     pods[2].history.as_mut().unwrap().id = "other".to_owned();
-    assert_eq!(decide(&settings(), Some(&record()), &pods), Err(Obstacle::Conflict));
+    assert_eq!(decide(&settings(), &record(), &pods), Err(Obstacle::Conflict));
 }
 
 #[test]
 fn history_that_another_member_may_have_is_left_alone() {
     let shared = Record { other_member: Some("us".to_owned()), ..record() };
     for letters in ["eee", "vcc"] {
-        assert_eq!(
-            decide(&settings(), Some(&shared), &pods(letters)),
-            Err(Obstacle::OtherMember("us".to_owned()))
-        );
-        assert_eq!(decide(&settings(), None, &pods(letters)), Err(Obstacle::NoRecord));
+        assert_eq!(decide(&settings(), &shared, &pods(letters)), Err(Obstacle::OtherMember("us".to_owned())));
     }
-    assert_eq!(
-        decide(&settings(), Some(&record()), &pods("cc")),
-        Err(Obstacle::OtherMember("n-2".to_owned()))
-    );
+    assert_eq!(decide(&settings(), &record(), &pods("cc")), Err(Obstacle::OtherMember("n-2".to_owned())));
 }
 
 #[test]
@@ -84,14 +77,14 @@ fn tenants_of_others_are_restored_or_recovered_but_never_dropped() {
     let mixed = Record { irreplaceable: Some("tenants/a.toml".to_owned()), ..record() };
     let (empty, copied) = (pods("eee"), pods("vcc"));
     assert_eq!(
-        decide(&settings(), Some(&mixed), &empty),
+        decide(&settings(), &mixed, &empty),
         Err(Obstacle::Irreplaceable("tenants/a.toml".to_owned()))
     );
-    assert_eq!(decide(&settings(), Some(&mixed), &copied), Ok(Repair::Recover("n-0")));
+    assert_eq!(decide(&settings(), &mixed, &copied), Ok(Repair::Recover("n-0")));
     let archived = Settings { has_archive: true, ..settings() };
-    assert_eq!(decide(&archived, Some(&mixed), &empty), Ok(Repair::Restore("n-0")));
+    assert_eq!(decide(&archived, &mixed, &empty), Ok(Repair::Restore("n-0")));
     let waiting = Settings { await_restore: true, ..archived };
-    assert_eq!(decide(&waiting, Some(&record()), &empty), Err(Obstacle::AwaitsRestore));
+    assert_eq!(decide(&waiting, &record(), &empty), Err(Obstacle::AwaitsRestore));
 }
 
 #[test]
