@@ -9,7 +9,7 @@ from harness import ADMIN_PORT, TIMEOUT_S, eventually
 from nodes import BACKENDS, WORKERS, Node, address_of, router_of
 from sites import Nat
 
-# The CA is a closed port, so the tenant's host has no certificate.
+# The CA is a closed port, so the tenant's host has no certificate, and is called in cleartext.
 SETTINGS = (f"workers={WORKERS}", "history.stage_time=1s", "acme.directory=https://127.0.0.1:9/directory")
 FIRST = ("--region", "ash", "--domain", "app.test", "--email", "ops@example.com")
 PRIMARY = "10.2.0.50"
@@ -38,7 +38,11 @@ class Joining(NetworkCase):
         office.start()
         eventually("the site is a member", lambda: "dials out only" in self.graticule("status").stdout)
 
-        self.graticule("tenant", "add", "acme", "--plan", "standard", "--allow", "any", "redirect_http=false")
+        plan = fleet.directory / "exported/plans/standard.toml"
+        self.graticule("history", "export", str(fleet.directory / "exported"))
+        plan.write_text(plan.read_text().replace("redirect_http = true", "redirect_http = false"))
+        self.graticule("apply", str(plan))
+        self.graticule("tenant", "add", "acme", "--plan", "standard", "--allow", "any")
         edge.until_outcome("acme.app", "eu")
         self.assertIn("dials out only", self.graticule("why", "--tenant", "acme").stdout)
 
