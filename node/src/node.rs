@@ -262,13 +262,18 @@ impl Node {
         let endpoint_guard = self.endpoint_guard.take();
         let mut control = std::mem::take(&mut self.control);
         control.append(&mut self.recording);
+        // Each worker keeps a receiver until it has stopped.
+        let workers_end = timeout(STOP_TIMEOUT, self.phase.closed());
         let control_ends = async {
+            // A forwarder passes datagrams only while it has a control tunnel with this node. An edge that misses the close
+            // of a request tunnel never learns which of its requests it may send elsewhere.
+            if self.shared.detours.routes().has_detours() {
+                let _ = timeout(STOP_TIMEOUT, self.phase.closed()).await;
+            }
             if let Some(endpoint_guard) = endpoint_guard {
                 endpoint_guard.close_and_wait(shutdown_reason, control).await;
             }
         };
-        // Each worker keeps a receiver until it has stopped.
-        let workers_end = timeout(STOP_TIMEOUT, self.phase.closed());
         if let ((), Err(_), ()) = tokio::join!(control_ends, workers_end, self.starts.end()) {
             tracing::error!("worker did not stop in time; exiting without it");
             self.workers.clear();

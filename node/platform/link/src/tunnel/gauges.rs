@@ -42,6 +42,7 @@ pub(super) struct PathGauges {
     is_size_doubted: AtomicBool,
     size_event: Notify,
     is_checking_size: AtomicBool,
+    is_closing: AtomicBool,
 }
 
 impl PathGauges {
@@ -66,6 +67,7 @@ impl PathGauges {
             is_size_doubted: AtomicBool::new(false),
             size_event: Notify::new(),
             is_checking_size: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
         }
     }
 
@@ -141,7 +143,14 @@ impl PathGauges {
     }
 
     pub(super) fn may_exceed_window(&self) -> bool {
-        self.may_exceed_window.load(Relaxed) || self.is_checking_size.load(Relaxed)
+        self.may_exceed_window.load(Relaxed)
+            || self.is_checking_size.load(Relaxed)
+            || self.is_closing.load(Relaxed)
+    }
+
+    /// Lifts the window for good. While data waits for a full window, the library would not send the close either.
+    pub(super) fn set_closing(&self) {
+        self.is_closing.store(true, Relaxed);
     }
 
     pub(super) fn packet_bytes(&self) -> u16 {

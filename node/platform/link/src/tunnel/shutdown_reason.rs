@@ -6,6 +6,8 @@ use graticule_node_runtime::task::Task;
 use quinn::{Connection, ConnectionError, Endpoint, VarInt};
 use tokio::time::timeout;
 
+use super::congestion;
+
 /// The reason why a node closes all of its tunnels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutdownReason {
@@ -40,6 +42,9 @@ impl ShutdownReason {
     /// Closes a sealed tunnel whose streams from the index `unprocessed_from` on are unprocessed.
     pub(super) fn close_sealed(self, connection: &Connection, unprocessed_from: u64) {
         let text = format!("{} {UNPROCESSED_FROM}{unprocessed_from}]", self.text());
+        if let Some(gauges) = congestion::gauges(connection) {
+            gauges.set_closing();
+        }
         connection.close(self.code(), text.as_bytes());
     }
 

@@ -110,6 +110,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{pair, run};
+    use crate::tunnel::congestion;
 
     fn stream(index: u64) -> StreamId {
         StreamId::new(Side::Client, Dir::Bi, index)
@@ -142,6 +143,28 @@ mod tests {
             assert_eq!(watermarks.seal(id), Some(0));
             drop(watermarks.open(&later.node.connection));
             assert_eq!(watermarks.seal(id), None);
+        });
+    }
+
+    #[test]
+    fn edge_is_told_although_a_download_fills_the_window() {
+        run(async {
+            let pair = pair().await;
+            let watermarks = Arc::new(Watermarks::default());
+            let _watermark = watermarks.open(&pair.node.connection);
+            let (mut upload, _download) = pair.edge.connection.open_bi().await.unwrap();
+            upload.write_all(b"request").await.unwrap();
+            let (mut response, _request) = pair.node.connection.accept_bi().await.unwrap();
+            let gauges = congestion::gauges(&pair.node.connection).unwrap();
+            let sent = || pair.node.connection.stats().udp_tx.bytes;
+            let full = sent() + gauges.window_bytes() / 2;
+            assert!(response.write(&vec![0; 1 << 20]).await.unwrap() as u64 > gauges.window_bytes());
+            while sent() < full {
+                tokio::task::yield_now().await;
+            }
+            watermarks.close_all(ShutdownReason::Stopped);
+            pair.edge.connection.closed().await;
+            assert_eq!(ShutdownReason::unprocessed_from(&pair.edge.connection), Some(0));
         });
     }
 
