@@ -95,13 +95,13 @@ fn dial_failure_text(error: &ConnectionError) -> String {
 
 /// Runs `dial`, and restarts it whenever `back` completes because the peer is reachable again. Lost
 /// packets would be retransmitted only after increasing delays. A handshake in progress gets some time
-/// to complete first.
+/// to complete first, and twice as much after each restart, so that a slow one completes too.
 pub async fn dial_with_restart<D: Future, B: Future<Output = ()>>(
     dial: impl Fn() -> D,
     back: impl Fn() -> B,
     expected_rtt: Duration,
 ) -> D::Output {
-    let grace = expected_rtt.saturating_mul(2) + HANDSHAKE_TIME;
+    let mut grace = expected_rtt.saturating_mul(2) + HANDSHAKE_TIME;
     loop {
         let mut dialling = pin!(dial());
         tokio::select! {
@@ -112,6 +112,7 @@ pub async fn dial_with_restart<D: Future, B: Future<Output = ()>>(
         if let Ok(dialled) = timeout(grace, dialling).await {
             return dialled;
         }
+        grace = grace.saturating_mul(2);
     }
 }
 

@@ -162,6 +162,15 @@ fn dial_is_restarted_for_returning_peer_unless_handshake_is_in_progress() {
 }
 
 #[test]
+fn slow_handshake_completes_although_the_peer_keeps_returning() {
+    run(async {
+        let dial = || tokio::time::sleep(HANDSHAKE_TIME * 3);
+        let dialling = dial_with_restart(dial, || async {}, Duration::ZERO);
+        assert!(timeout(CONNECT_DEADLINE, dialling).await.is_ok());
+    });
+}
+
+#[test]
 fn unreachable_peer_causes_timeout() {
     run(async {
         let edge = identity(&authority("atlas"), "us", "edge-1");
