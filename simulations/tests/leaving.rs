@@ -11,8 +11,10 @@ use graticule_geo::Coordinates;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_runtime::task;
 use graticule_sim::Simulation;
-use graticule_sim::fleet::{Fleet, FleetPlan, RegionPlan, TenantPlan};
+use graticule_sim::fleet::{Fleet, FleetPlan, Machine, RegionPlan, TenantPlan};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::three_nodes::join_all;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -131,7 +133,7 @@ struct RequestCounts {
 #[test]
 fn nodes_are_upgraded_in_turn_without_failing_requests() {
     let (served, failed) = story(7, 2, async |_, fleet| {
-        let all_ready = || fleet.machines().all(graticule_sim::fleet::Machine::is_ready);
+        let all_ready = || fleet.machines().all(Machine::is_ready);
         until("all are ready", 3 * SECOND, all_ready).await;
         let counts = Rc::new(RequestCounts::default());
         let clients = ["eu-central", "us-east"].into_iter().flat_map(|region| {
@@ -180,5 +182,25 @@ fn a_draining_node_is_known_to_drain_and_never_suspected() {
         };
         tokio::join!(leaving, watching);
         assert!(node.undrain().is_err());
+    });
+}
+
+#[test]
+fn read_returns_to_a_late_node_when_its_alternative_has_failed() {
+    story(3, 2, async |_, fleet| {
+        until("all are ready", 3 * SECOND, || fleet.machines().all(Machine::is_ready)).await;
+        let [late, lost] = ["eu-central-1", "eu-central-2"].map(|node| fleet.machine(node).unwrap());
+        late.stall(true);
+        let reads = join_all((0..8).map(|_| fleet.get("us-east-1", "berlin.example", "/")));
+        let faults = async {
+            // The reads that leave the late node find the other one usable.
+            sleep(200 * MS).await;
+            lost.crash();
+            sleep(SECOND).await;
+            late.stall(false);
+        };
+        let (answers, ()) = tokio::join!(reads, faults);
+        let statuses: Vec<_> = answers.into_iter().map(|answer| answer.unwrap().status.as_u16()).collect();
+        assert_eq!(statuses, [200; 8]);
     });
 }

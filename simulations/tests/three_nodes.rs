@@ -219,7 +219,7 @@ fn request(method: &Method, host: &str) -> Request<Full<Bytes>> {
 }
 
 /// Runs futures concurrently and returns their outputs in order.
-async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
+pub(crate) async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
     let mut running: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
     poll_fn(|cx| {
         let mut all = true;

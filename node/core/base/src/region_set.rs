@@ -43,6 +43,10 @@ impl RegionSet {
         self.words[region.position() / 64] |= 1 << (region.position() % 64);
     }
 
+    pub fn remove(&mut self, region: RegionIndex) {
+        self.words[region.position() / 64] &= !(1 << (region.position() % 64));
+    }
+
     /// Returns whether the set contains `region`.
     #[inline]
     pub fn contains(&self, region: RegionIndex) -> bool {

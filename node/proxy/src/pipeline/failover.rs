@@ -28,6 +28,8 @@ pub(super) struct Failover {
     pub(super) repeat: Option<Repeat>,
     /// The other nodes that the request was sent to.
     tried_peers: SmallVec<[PeerId; 4]>,
+    /// The last of them that the request has left for an alternative because it was late, and its region.
+    left_peer: Option<(PeerId, RegionIndex)>,
     /// Whether this node's own pool has failed, so that the other nodes of its region take its place.
     has_tried_here: bool,
     /// Whether the request has waited for its tenant's primary.
@@ -48,6 +50,7 @@ impl Failover {
             declined: RegionSet::EMPTY,
             repeat: None,
             tried_peers: SmallVec::new(),
+            left_peer: None,
             has_tried_here: false,
             was_held: false,
             neighbour_retries: 0,
@@ -254,6 +257,19 @@ impl Failover {
             self.tried_regions.insert(region);
         }
         self.declined.insert(region);
+    }
+
+    /// Records that the request has left a node that was only late, because it had an alternative.
+    pub(super) fn note_leaving(&mut self, peer: PeerId, region: RegionIndex) {
+        self.left_peer = Some((peer, region));
+    }
+
+    /// Lets a request whose alternatives have failed go to that node again. Returns whether there is one.
+    pub(super) fn return_to_left_peer(&mut self) -> bool {
+        let Some((peer, region)) = self.left_peer.take() else { return false };
+        self.remove_tried_peer(peer);
+        self.tried_regions.remove(region);
+        true
     }
 
     /// Records that the request waits for its tenant's primary. It may then go to any node again.

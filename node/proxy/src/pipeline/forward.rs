@@ -122,7 +122,7 @@ fn record_failure(edge: &EdgeRequest, routed: &Routed, failure: Failure) {
     edge.record.attempt_failed(result, node);
 }
 
-/// Lets a request without a usable region wait for a suspect node or for a move, unless backends have failed.
+/// Lets a request without a usable region return to a node that was late, or wait for a suspect node or for a move, unless backends have failed.
 async fn await_region(edge: &mut EdgeRequest, routed: &mut Routed) -> Result<(), Reason> {
     if edge.failover.has_backend_failure() {
         // The record keeps the attempt that has failed.
@@ -134,6 +134,10 @@ async fn await_region(edge: &mut EdgeRequest, routed: &mut Routed) -> Result<(),
         .is_some_and(|tenant| routed.snapshot.placements.moves.get(tenant.id.as_str()).is_some())
     {
         return to_primary::await_agreement(edge, routed).await;
+    }
+    if edge.failover.return_to_left_peer() {
+        *routed = route(edge).await;
+        authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;
     }
     while routed.lacks_region() && await_suspect(edge, routed).await {
         authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;

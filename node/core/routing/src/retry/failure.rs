@@ -59,6 +59,11 @@ impl Failure {
         matches!(self.reach, Reach::Unprocessed) || alternatives::to_failure(self.reason).to_pool.is_some()
     }
 
+    /// Returns whether a node has not responded, so that it may only be late.
+    pub const fn is_silence(self) -> bool {
+        matches!(self.reason, Reason::TunnelTimeout | Reason::TunnelLost)
+    }
+
     /// Returns whether no backend can have processed the request.
     pub const fn is_unprocessed(self) -> bool {
         matches!(self.reach, Reach::NotSent | Reach::Unprocessed)

@@ -287,8 +287,14 @@ async fn find_receiver(gateway: &Gateway, connection: &OpaqueConnection) -> Opti
         Some((peer.id, head::of(connection, &snapshot, tenant, ClientCountry::NotAsked), terms))
     };
     let mut tried = SmallVec::<[PeerId; ATTEMPTS_MAX]>::new();
-    while tried.len() < ATTEMPTS_MAX {
-        let (peer, head, terms) = choose(&tried)?;
+    let mut left_peer = None;
+    for _ in 0..ATTEMPTS_MAX {
+        let (peer, head, terms) = choose(&tried).or_else(|| {
+            // The alternatives to a node that was only late have failed.
+            let left_peer = left_peer.take()?;
+            tried.retain(|peer| *peer != left_peer);
+            choose(&tried)
+        })?;
         tried.push(peer);
         let Some(tunnel) = gateway.tunnels.get(peer) else { continue };
         tunnel.report_use(&gateway.shared.peers);
@@ -302,6 +308,9 @@ async fn find_receiver(gateway: &Gateway, connection: &OpaqueConnection) -> Opti
             Ok((stream, answer)) => return Some(Receiver { stream, answer, terms }),
             Err(failure) => {
                 tracing::debug!(node = %tunnel.target.node, reason = failure.reason.row().label, "cannot forward a connection");
+                if failure.is_silence() && choose(&tried).is_some() {
+                    left_peer = Some(peer);
+                }
             }
         }
     }

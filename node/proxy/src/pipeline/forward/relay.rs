@@ -72,7 +72,7 @@ impl RelayAttempt<'_> {
             let may_leave = || self.may_leave(tenant, region);
             // Boxed, because it would enlarge the future of every request.
             let session = Box::pin(relay::session(&tunnel, may_leave, gateway.settings.open_timeout)).await;
-            session.map_err(|failure| self.handle_failure(failure, peer, tenant))?;
+            session.map_err(|failure| self.handle_failure(failure, peer, tenant, region))?;
         }
         let mut attested = self.gate.applied().map(|gate| {
             let caching = self.caching.attested();
@@ -117,7 +117,7 @@ impl RelayAttempt<'_> {
             if is_unanswered.get() {
                 self.failover.note_doubt(failure.reason);
             }
-            self.handle_failure(failure, peer, tenant)
+            self.handle_failure(failure, peer, tenant, region)
         })?;
         self.body.stop_keeping_after(response.headers());
         if is_for_model && let Some(marked) = responses::marked_provider(response.headers()) {
@@ -225,7 +225,7 @@ impl RelayAttempt<'_> {
         if tunnel.until_confirmed(&*self.gateway.world.clock, || self.may_leave(tenant, region)).await {
             return Ok(());
         }
-        Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), tunnel.target.id, tenant))
+        Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), tunnel.target.id, tenant, region))
     }
 
     /// Returns whether the request can certainly be sent again after it was written to a dead peer.
@@ -306,7 +306,13 @@ impl RelayAttempt<'_> {
     }
 
     /// Remembers a peer that has no backends for the tenant, and returns the cause of the failure.
-    fn handle_failure(&mut self, failure: Failure, peer: PeerId, tenant: &Tenant) -> Failure {
+    fn handle_failure(
+        &mut self,
+        failure: Failure,
+        peer: PeerId,
+        tenant: &Tenant,
+        region: RegionIndex,
+    ) -> Failure {
         // The refusal concerns one pool. If the tenant has several, the node may be able to serve the
         // others.
         if failure == Failure::unprocessed(Reason::NoCompliantRegion)
@@ -318,6 +324,8 @@ impl RelayAttempt<'_> {
         // Only the tunnel has failed. The node has a new one, and may get the request again.
         if failure == Failure::unprocessed(Reason::TunnelLost) {
             self.failover.remove_tried_peer(peer);
+        } else if failure.is_silence() && self.may_leave(tenant, region) {
+            self.failover.note_leaving(peer, region);
         }
         // If the client's body ended early, that is the cause, whatever the node reports.
         self.body.fault().map_or(failure, Failure::sent)
