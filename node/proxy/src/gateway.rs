@@ -142,6 +142,8 @@ pub struct Gateway {
     pub(crate) random: WorkerRandom,
     pub(crate) hosts: RecentHosts,
     pub(crate) encoders: EncoderSlots,
+    /// Limits the stored bodies that wait for their compressed copies.
+    pub(crate) copy_encoders: EncoderSlots,
     pub buffers: BodyBuffers,
     /// The ingress, once it accepts clients.
     pub(crate) intake: OnceCell<Weak<dyn Intake>>,
@@ -187,6 +189,7 @@ impl Gateway {
             node_headers: NodeHeaders::new(&settings.name),
             buffers: BodyBuffers::new(settings.buffered_bytes_max),
             encoders: EncoderSlots::new(settings.encoders_max),
+            copy_encoders: EncoderSlots::new(PENDING_COPIES_MAX),
             settings,
             slots,
             snapshots,
@@ -245,6 +248,8 @@ impl Gateway {
 
 /// The disconnected tenants that a forwarded connection may be behind by.
 const DISCONNECTED_MAX: usize = 256;
+/// Further copies are left to later hits.
+const PENDING_COPIES_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests;

@@ -28,6 +28,7 @@ mod affinity;
 mod authenticate;
 mod budgets;
 mod cache;
+mod compression;
 mod fields;
 mod firewall;
 mod guards;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::Bytes;
 use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
-use graticule_node_policy::policy::Encoding;
+use graticule_node_policy::policy::{Encoding, TenantId};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
@@ -16,11 +16,15 @@ use crate::delivery::PolledFrame;
 use crate::upstream::PooledBody;
 
 mod compressed;
+mod decoder;
+mod decompressed;
 mod encoder;
 mod parts;
 
 use compressed::CompressedBody;
 pub use compressed::{EncoderSlot, EncoderSlots};
+pub(crate) use decompressed::DecompressedBody;
+pub(crate) use encoder::Encoder;
 pub(crate) use parts::{FRAME_BYTES_MAX, Parts};
 
 /// The body of a response to a client, or to a node at the other end of a tunnel.
@@ -60,6 +64,11 @@ pub(crate) trait DynBody: Body<Data = Bytes, Error = BodyError> {
     /// Returns when a peer accepted the request, if the data comes from one.
     fn accepted(&self) -> Option<Moment> {
         None
+    }
+
+    /// See [`ResponseBody::select_encoding`].
+    fn select_encoding(self: Pin<&mut Self>, _tenant: &TenantId, _encoding: Encoding) -> bool {
+        false
     }
 }
 
@@ -107,6 +116,14 @@ impl ResponseBody {
     pub fn compress(&mut self, encoding: Encoding, slot: EncoderSlot) {
         let source = std::mem::replace(self, Self::own(Bytes::new()));
         self.kind = Kind::Boxed(Box::pin(CompressedBody::new(source, encoding, slot)));
+    }
+
+    /// Makes an unread body yield its content in `encoding`, if it already has those bytes. Returns whether it does.
+    pub(crate) fn select_encoding(&mut self, tenant: &TenantId, encoding: Encoding) -> bool {
+        match &mut self.kind {
+            Kind::Boxed(body) => body.as_mut().select_encoding(tenant, encoding),
+            _ => false,
+        }
     }
 
     /// Replaces the body by one that is made from it. An upgraded connection keeps the destination of the client's data.
@@ -179,6 +196,10 @@ impl ResponseBody {
 impl DynBody for ResponseBody {
     fn accepted(&self) -> Option<Moment> {
         Self::accepted(self)
+    }
+
+    fn select_encoding(self: Pin<&mut Self>, tenant: &TenantId, encoding: Encoding) -> bool {
+        Self::select_encoding(self.get_mut(), tenant, encoding)
     }
 }
 

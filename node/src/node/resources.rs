@@ -132,6 +132,8 @@ impl Resources {
         shared.capacity.connections_max = config.ingress.limits.connections_max;
         shared.models.json_threads = FairThreads::new("model-json", loader.threads, worker::workers(config));
         shared.passwords.threads = FairThreads::new("passwords", loader.threads, worker::workers(config));
+        // The fewest threads suffice, because no request waits for them.
+        shared.cache.encoder_threads = FairThreads::new("cache-encoder", loader.threads, 1);
         shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
         graticule_node_waf::task::configure(
             &shared.firewall,

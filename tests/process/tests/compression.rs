@@ -31,13 +31,31 @@ fn every_encoding_decodes_to_the_document() {
                 assert_eq!(response.header("content-encoding"), Some(encoding), "{path}");
                 let body = &response.body[..];
                 assert!(body.len() < document.len() / 5, "{encoding} {path}: {} bytes", body.len());
-                let decoded = match encoding {
-                    "gzip" => read_to_string(flate2::read::GzDecoder::new(body)),
-                    "br" => read_to_string(brotli::Decompressor::new(body, 4_096)),
-                    _ => read_to_string(zstd::Decoder::new(body).unwrap()),
-                };
-                assert!(decoded.unwrap() == document, "{encoding} {path}");
+                assert!(decoded(encoding, body) == document, "{encoding} {path}");
             }
+        }
+    });
+}
+
+#[test]
+fn cache_keeps_a_copy_for_each_encoding_whichever_the_first_client_had() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        let document = document();
+        for region in ["eu-central", "us-east"] {
+            for encoding in ["br", "gzip", "zstd"] {
+                let request = TestRequest::get("shop.example", "/stored").header("accept-encoding", encoding);
+                eventually("a hit has the length of a copy", Duration::from_secs(20), async || {
+                    let response = ask(fleet.edge(region), &request).await;
+                    assert_eq!(response.header("etag"), Some(&*format!("\"v1-graticule-{encoding}\"")));
+                    assert!(decoded(encoding, &response.body) == document, "{region} {encoding}");
+                    response.header("content-length").map(drop).ok_or("it is compressed as it streams")
+                })
+                .await;
+            }
+            let plain = ask(fleet.edge(region), &TestRequest::get("shop.example", "/stored")).await;
+            assert!(plain.header("cache-status").is_some_and(|status| status.contains("hit")), "{region}");
+            assert!(plain.header("etag") == Some("\"v1\"") && plain.body == document, "{region}");
         }
     });
 }
@@ -202,6 +220,7 @@ async fn fleet() -> (Fleet, Rc<Notify>) {
         "match = [{{ host = 'shop.example' }}]\nresidency.allow = ['any']\npools.eu-central.backends = ['{backend}']
         compression = true\nerror_pages.404 = 'gone.html'
         route = [{{ path_prefix = '/plain', compression = false }},
+                 {{ path_prefix = '/stored', cache.default_ttl = '1h' }},
                  {{ path_prefix = '/strict', compression.encodings = ['br'] }},
                  {{ path_prefix = '/cached', headers.response.cache-control = 'max-age=60' }}]"
     );
@@ -228,6 +247,15 @@ fn connections(fleet: &Fleet) -> impl Iterator<Item = impl Future<Output = Conne
 
 fn request(method: Method, path: &str) -> TestRequest {
     TestRequest::with(method, "shop.example", path, "").header("accept-encoding", "gzip")
+}
+
+fn decoded(encoding: &str, body: &[u8]) -> String {
+    let text = match encoding {
+        "gzip" => read_to_string(flate2::read::GzDecoder::new(body)),
+        "br" => read_to_string(brotli::Decompressor::new(body, 4_096)),
+        _ => zstd::Decoder::new(body).and_then(read_to_string),
+    };
+    text.expect("a complete stream of text")
 }
 
 fn document() -> String {

@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use graticule_node_cache_core::{Absences, Arena, Extent, Memory, Secret, Store, Sweep};
+use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::FairThreads;
 use graticule_node_runtime::world::{Chance, Clock};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rand::RngExt;
@@ -24,6 +26,8 @@ pub struct ResponseCache {
     pub pending_purges: AtomicUsize,
     /// The purges that it keeps for nodes that were away.
     pub missed_purges: AtomicUsize,
+    /// They make the compressed copies of stored bodies.
+    pub encoder_threads: FairThreads<TenantId>,
 }
 
 /// It is locked when a response is stored or freed, also while the store is locked, but never the other way round.

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,13 +55,26 @@ pub(super) struct MeteredRequest {
     amounts: Rc<Cell<Amounts>>,
     /// The position in [`MeteredUploads`], if the request has a body.
     upload: Option<u32>,
-    /// Whether the client gets another body than the backend's, whose bytes [`BackendBytes`] counts.
-    is_body_changed: bool,
+    /// Set if the client gets another body than the backend's. [`BackendBytes`] counts as long as this exists.
+    body_change: Option<Rc<()>>,
 }
 
 /// Counts the bytes of a backend's body that does not reach the client as it is.
 #[derive(Debug)]
-pub(super) struct BackendBytes(Rc<Cell<Amounts>>);
+pub(super) struct BackendBytes {
+    amounts: Rc<Cell<Amounts>>,
+    body_change: Weak<()>,
+}
+
+/// Counts the bytes of a backend's body in proportion to those of its compressed copy.
+#[derive(Debug)]
+pub(super) struct CopiedBytes {
+    pub(super) counter: BackendBytes,
+    /// What has yet to be counted.
+    pub(super) content_bytes: u64,
+    /// What has yet to pass.
+    pub(super) copy_bytes: u64,
+}
 
 impl Meter {
     pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
@@ -96,7 +109,7 @@ impl Meter {
         add(&amounts, first);
         let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
         self.wake();
-        MeteredRequest { amounts, upload, is_body_changed: false }
+        MeteredRequest { amounts, upload, body_change: None }
     }
 
     /// Counts what a provider has used for a request. Call this only if usage is recorded.
@@ -188,27 +201,39 @@ impl Meter {
 impl MeteredRequest {
     /// Counts bytes of the response body, if it is the backend's.
     pub(super) fn count_down(&self, bytes: usize) {
-        if !self.is_body_changed {
+        if self.body_change.is_none() {
             add(&self.amounts, Amounts { bytes_down: bytes as u64, ..Amounts::default() });
         }
     }
 
     /// Returns the counter that takes the place of [`count_down`](Self::count_down).
     pub(super) fn backend_bytes(&mut self) -> BackendBytes {
-        self.is_body_changed = true;
-        BackendBytes(Rc::clone(&self.amounts))
+        let body_change = Rc::downgrade(self.body_change.get_or_insert_default());
+        BackendBytes { amounts: Rc::clone(&self.amounts), body_change }
     }
 }
 
 impl BackendBytes {
     pub(super) fn count(&self, bytes: u64) {
-        add(&self.0, Amounts { bytes_down: bytes, ..Amounts::default() });
+        if self.body_change.strong_count() > 0 {
+            add(&self.amounts, Amounts { bytes_down: bytes, ..Amounts::default() });
+        }
     }
 }
 
 impl BodyObserver for BackendBytes {
     fn passed(&mut self, bytes: usize) {
         self.count(bytes as u64);
+    }
+}
+
+impl BodyObserver for CopiedBytes {
+    fn passed(&mut self, bytes: usize) {
+        let passed = self.copy_bytes.min(bytes as u64);
+        let share = (self.content_bytes * passed).checked_div(self.copy_bytes).unwrap_or(0);
+        self.counter.count(share);
+        self.content_bytes -= share;
+        self.copy_bytes -= passed;
     }
 }
 

@@ -24,8 +24,9 @@ use graticule_node_routing::review::same_tenant;
 use graticule_node_routing::usual_waits::EndpointKey;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_usage_core::Amounts;
+use http_body::Body;
 
-use super::meter::{BackendBytes, MeteredRequest};
+use super::meter::{BackendBytes, CopiedBytes, MeteredRequest};
 use super::recorder::RequestRecorder;
 use super::slots::Slot;
 use super::snapshots::ActivePolicy;
@@ -357,6 +358,10 @@ impl RequestRecord {
         }
     }
 
+    pub(crate) fn is_counted_in_place_of_peer(&self) -> bool {
+        self.scope == Scope::InPlaceOfPeer
+    }
+
     /// Records why a request is not authorized, and returns the reason for its refusal.
     pub(crate) fn denied(&mut self, gate: &Gate, denial: &Denial) -> Reason {
         self.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
@@ -391,10 +396,21 @@ impl RequestRecord {
         }
     }
 
-    /// Counts the bytes of a body that is about to be compressed as usage, as a serving node does.
+    /// Counts the bytes of a body that is about to be compressed as usage.
     pub(crate) fn meter_uncompressed(&mut self, body: &mut ResponseBody) {
         if let Some(counter) = self.begin_usage_of_changed_body() {
             body.watch(Box::new(counter));
+        }
+    }
+
+    /// Counts `content_bytes` as usage, while the compressed copy in `body` is sent in their place.
+    pub(crate) fn meter_precompressed(&mut self, body: &mut ResponseBody, content_bytes: Option<u64>) {
+        if let Some((content_bytes, copy_bytes)) = content_bytes.zip(body.size_hint().exact())
+            && let Some(counter) = self.begin_usage_of_changed_body()
+        {
+            body.watch(Box::new(CopiedBytes { counter, content_bytes, copy_bytes }));
+            // The record itself is the next observer.
+            body.wrap(std::convert::identity);
         }
     }
 

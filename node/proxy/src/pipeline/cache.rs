@@ -15,6 +15,7 @@ mod cacheable;
 mod claim;
 mod download;
 pub(super) mod edge;
+mod encoding;
 mod feed;
 mod fetch;
 mod fill;

@@ -14,14 +14,15 @@ use graticule_node_policy::gate::{
     self, Answer, Attestation, Caller, Denial, EdgeCaching, HeldCredential, PasswordCheck, RequestUrl, ask,
 };
 use graticule_node_policy::policy::{
-    Cache, Compression, ConsumerName, DocumentVersion, Encoding, FieldClient, Gate, GateRoute, GateRule,
-    Inherited, MatchedRoutes, Privacy, RequestLimits, TenantIndex,
+    Cache, ConsumerName, DocumentVersion, Encoding, FieldClient, Gate, GateRoute, GateRule, Inherited,
+    MatchedRoutes, Privacy, RequestLimits, TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, Rationale, Snapshot};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use http_body::Body;
 use tokio::time::Instant;
 
+use super::compression::Compressor;
 use super::models::own_responses;
 use super::parse::RequestFacts;
 use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
@@ -30,7 +31,7 @@ use crate::gateway::{
     ActivePolicy, ApiRecord, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord,
 };
 use crate::message::{Response, UpstreamRequest};
-use crate::response_body::{EncoderSlot, ResponseBody};
+use crate::response_body::ResponseBody;
 
 /// The state of the request policies for one request; empty if its tenant has none.
 #[derive(Clone, Default)]
@@ -303,11 +304,8 @@ impl EdgeGate {
         }
         if let Some(settings) = compression
             && let Some(tenant) = self.0.as_ref().and_then(|state| state.active.policy.tenant(state.tenant))
-            && let Some((encoding, slot)) =
-                negotiate_encoding(gateway.encoders.take(&tenant.id), settings, request, response)
         {
-            record.meter_uncompressed(response.body_mut());
-            response.body_mut().compress(encoding, slot);
+            Compressor { gateway, tenant: &tenant.id, settings, record }.for_client(request, response);
         }
     }
 }
@@ -409,10 +407,23 @@ impl<'g> AppliedGate<'g> {
         attestation.is_selected = self.is_selected;
         attestation.plan_version = plan_version;
         attestation.caching = caching;
+        attestation.encoding = self.expected_encoding(&request);
         attestation.write(&mut request.headers);
         self.gate.attest_rule(self.routes, &mut request.headers);
         Attestation::enclose_keys(self.gate, &mut request.headers);
         request
+    }
+
+    /// Returns the encoding that the client gets for a response which can be compressed.
+    fn expected_encoding(self, request: &UpstreamRequest) -> Option<Encoding> {
+        let settings = self.gate.compression(self.routes)?;
+        // A header rule may add `no-transform` to protect a secret, whose length must not show in a tunnel either.
+        let tables = std::iter::once(self.route()).chain(self.rule().map(|rule| &rule.tables));
+        let mut header_rules = tables.filter_map(|tables| tables.response_headers.as_ref());
+        if header_rules.any(|rules| forbids_transformation(&rules.table.lines)) {
+            return None;
+        }
+        Negotiation::new(settings, &request.headers).encoding()
     }
 
     /// Adapts the head of an error response that browsers get a page or a redirect for, and returns the new body.
@@ -450,22 +461,6 @@ impl<'g> AppliedGate<'g> {
         }
         gate::error_page(self.route(), &request.headers, status, response.headers_mut())
     }
-}
-
-/// Adapts the headers of `response` to the client's `request`. Returns how its body must be compressed, if at all.
-fn negotiate_encoding(
-    slot: Option<EncoderSlot>,
-    settings: &Compression,
-    request: &UpstreamRequest,
-    response: &mut Response<ResponseBody>,
-) -> Option<(Encoding, EncoderSlot)> {
-    let negotiation = Negotiation::new(settings, &request.headers);
-    let negotiation = if slot.is_some() { negotiation } else { negotiation.without_encoding() };
-    // A backend's response to `HEAD` has an empty body, whatever the length of the content.
-    let is_omitted = request.method == Method::HEAD && response.body().is_end_stream();
-    let body_bytes = response.body().size_hint().exact().filter(|_| !is_omitted);
-    let encoding = negotiation.apply(settings, response.status(), response.headers_mut(), body_bytes);
-    encoding.zip(slot).filter(|_| !is_omitted)
 }
 
 fn requested_url(facts: &RequestFacts) -> RequestUrl<'_> {

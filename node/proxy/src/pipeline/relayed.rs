@@ -19,6 +19,7 @@ use graticule_node_state::TextField;
 use http::{Method, Version};
 
 use super::cache::region::CachedInRegion;
+use super::compression::Compressor;
 use super::fields::{FieldStage, Next};
 use super::models::{ModelStage, own_responses};
 use super::regional::{CacheDuty, RegionalHead, RegionalRequest, RegionalScope};
@@ -177,12 +178,19 @@ impl RelayedRequest {
 
     /// Prepares a response for the edge.
     #[inline]
-    fn finish(&self, response: &mut Response<ResponseBody>) {
+    fn finish(&mut self, response: &mut Response<ResponseBody>) {
         response.headers_mut().append_all(self.gateway.node_headers.via(Version::HTTP_11));
         if let Some(gate) = &self.gate {
             gate.finish(&self.snapshot, self.record.consumer.is_some(), response.headers_mut());
         }
         last_message::prepare_response(self.record.slot(), response);
+        if let Some((encoding, settings)) =
+            self.gate.as_ref().and_then(|gate| gate.compression(&self.snapshot))
+            && let Some(tenant) = self.snapshot.policy.tenant(self.tenant)
+        {
+            Compressor { gateway: &self.gateway, tenant: &tenant.id, settings, record: &mut self.record }
+                .for_tunnel(encoding, response);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::{self, Headers, KnownName, pin_header};
-use graticule_node_policy::policy::{ModelTarget, Pool, Tenant, Venue};
+use graticule_node_policy::policy::{Encoding, ModelTarget, Pool, Tenant, Venue};
 use graticule_node_routing::decide::Snapshot;
 use http::StatusCode;
 
@@ -259,6 +259,24 @@ pub(super) fn is_marked_as_invalid(response: &Headers) -> bool {
     response.get(REGION.name()) == Some(INVALID_MARK)
 }
 
+/// Tells the edge that the body is compressed for the tunnel, and the length of its content if that is known. The mark is a
+/// further line of the same header as that of a rejection.
+pub(super) fn mark_as_compressed(response: &mut Headers, encoding: Encoding, content_bytes: Option<u64>) {
+    let length = content_bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+    response.append_known(REGION, [COMPRESSED_MARK, encoding.name(), " ", &length].concat().as_bytes());
+}
+
+/// Removes what [`mark_as_compressed`] has added, and returns the encoding and the length. Other marks stay.
+pub(super) fn take_compression_mark(response: &mut Headers) -> Option<(Encoding, Option<u64>)> {
+    let mark = str::from_utf8(response.get_all(REGION.name()).next_back()?).ok()?;
+    let (name, length) = mark.strip_prefix(COMPRESSED_MARK)?.split_once(' ')?;
+    let compression = (Encoding::named(name)?, length.parse().ok());
+    response.retain(|name, value| {
+        name != REGION.name().as_bytes() || !value.starts_with(COMPRESSED_MARK.as_bytes())
+    });
+    Some(compression)
+}
+
 /// Returns whether a response from a tunnel has any mark.
 pub(super) fn is_marked(response: &Headers) -> bool {
     response.contains(REGION.name())
@@ -291,6 +309,7 @@ const SKEW_MARK: &[u8] = b"(skew)";
 const UNDELIVERED_MARK: &[u8] = b"(undelivered)";
 const INVALID_MARK: &[u8] = b"(invalid)";
 const PROVIDER_MARK: &str = "(provider) ";
+const COMPRESSED_MARK: &str = "(compressed) ";
 const IDLE_MARK: &str = "(idle) ";
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares};
+use graticule_node_cache_core::Effort;
 use graticule_node_policy::compression::DIGESTS;
 use graticule_node_policy::policy::{Encoding, TenantId};
 use http_body::{Body, Frame};
@@ -126,7 +127,7 @@ impl CompressedBody {
         self.is_flushed = false;
         let encoder = match &mut self.encoder {
             Some(encoder) => encoder,
-            absent => absent.insert(Encoder::new(self.encoding, self.source_bytes)?),
+            absent => absent.insert(Encoder::new(self.encoding, Effort::Quick, self.source_bytes)?),
         };
         encoder.write(&piece)?;
         Ok(encoder.take_output())
@@ -146,7 +147,7 @@ impl CompressedBody {
             }
         }
         self.state = State::Ended(trailers.map(Ok));
-        self.encoder.take().map_or_else(|| Encoder::new(self.encoding, None), Ok)?.finish()
+        self.encoder.take().map_or_else(|| Encoder::new(self.encoding, Effort::Quick, None), Ok)?.finish()
     }
 }
 

@@ -5,10 +5,11 @@ use std::io::{self, Write};
 use brotli::CompressorWriter;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
+use graticule_node_cache_core::Effort;
 use graticule_node_policy::policy::Encoding;
 
 /// Compresses one body into a buffer.
-pub(super) struct Encoder(Library);
+pub(crate) struct Encoder(Library);
 
 enum Library {
     Zstd(zstd::Encoder<'static, Vec<u8>>),
@@ -16,27 +17,42 @@ enum Library {
     Gzip(GzEncoder<Vec<u8>>),
 }
 
+/// The settings of the libraries for one effort.
+struct Levels {
+    /// Matches are searched within the last `2^window_bits` bytes, except by gzip.
+    window_bits: u32,
+    zstd: i32,
+    brotli: u32,
+    gzip: u32,
+}
+
 impl Encoder {
     /// Creates an encoder. It needs less memory for a short body whose length is known.
-    pub(super) fn new(encoding: Encoding, body_bytes: Option<u64>) -> io::Result<Self> {
+    pub(crate) fn new(encoding: Encoding, effort: Effort, body_bytes: Option<u64>) -> io::Result<Self> {
+        let levels = match effort {
+            Effort::Quick => QUICK,
+            Effort::Thorough => THOROUGH,
+        };
         Ok(Self(match encoding {
             Encoding::Zstd => {
-                let mut encoder = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
-                encoder.window_log(WINDOW_BITS)?;
+                let mut encoder = zstd::Encoder::new(Vec::new(), levels.zstd)?;
+                encoder.window_log(levels.window_bits)?;
                 encoder.set_pledged_src_size(body_bytes)?;
                 Library::Zstd(encoder)
             }
             Encoding::Brotli => {
                 let encoder =
-                    CompressorWriter::new(Vec::new(), BROTLI_BUFFER_BYTES, BROTLI_QUALITY, WINDOW_BITS);
+                    CompressorWriter::new(Vec::new(), BROTLI_BUFFER_BYTES, levels.brotli, levels.window_bits);
                 Library::Brotli(Box::new(encoder))
             }
-            Encoding::Gzip => Library::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(GZIP_LEVEL))),
+            Encoding::Gzip => {
+                Library::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(levels.gzip)))
+            }
         }))
     }
 
     /// Compresses `data`. Some of the output may be held back.
-    pub(super) fn write(&mut self, data: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&mut self, data: &[u8]) -> io::Result<()> {
         match &mut self.0 {
             Library::Zstd(encoder) => encoder.write_all(data),
             Library::Brotli(encoder) => encoder.write_all(data),
@@ -63,7 +79,7 @@ impl Encoder {
     }
 
     /// Ends the stream, and returns the rest of the output.
-    pub(super) fn finish(self) -> io::Result<Bytes> {
+    pub(crate) fn finish(self) -> io::Result<Bytes> {
         let output = match self.0 {
             Library::Zstd(encoder) => encoder.finish(),
             Library::Brotli(encoder) => encoder.finish(),
@@ -73,12 +89,10 @@ impl Encoder {
     }
 }
 
-/// Matches are searched within the last 128 KiB.
-const WINDOW_BITS: u32 = 17;
-const ZSTD_LEVEL: i32 = 3;
-const BROTLI_QUALITY: u32 = 4;
+const QUICK: Levels = Levels { window_bits: 17, zstd: 3, brotli: 4, gzip: 5 };
+/// Higher levels gain a few percent, for several times the CPU time and memory.
+const THOROUGH: Levels = Levels { window_bits: 20, zstd: 9, brotli: 7, gzip: 9 };
 const BROTLI_BUFFER_BYTES: usize = 4_096;
-const GZIP_LEVEL: u32 = 5;
 
 #[cfg(test)]
 mod tests {
@@ -99,7 +113,7 @@ mod tests {
     #[test]
     fn empty_body_is_a_valid_stream() {
         for encoding in ENCODINGS {
-            let output = Encoder::new(encoding, None).unwrap().finish().unwrap();
+            let output = Encoder::new(encoding, Effort::Quick, None).unwrap().finish().unwrap();
             assert_eq!(decoder(encoding, &output).read_to_end(&mut Vec::new()).unwrap(), 0, "{encoding:?}");
         }
     }
@@ -107,7 +121,7 @@ mod tests {
     #[test]
     fn output_is_taken_only_once() {
         for encoding in ENCODINGS {
-            let mut encoder = Encoder::new(encoding, None).unwrap();
+            let mut encoder = Encoder::new(encoding, Effort::Quick, None).unwrap();
             encoder.write(b"first, ").unwrap();
             encoder.flush().unwrap();
             let first = encoder.take_output();
@@ -122,7 +136,7 @@ mod tests {
 
     #[test]
     fn zstd_does_not_complete_a_body_that_is_shorter_than_declared() {
-        let mut encoder = Encoder::new(Encoding::Zstd, Some(10)).unwrap();
+        let mut encoder = Encoder::new(Encoding::Zstd, Effort::Quick, Some(10)).unwrap();
         encoder.write(b"short").unwrap();
         assert!(encoder.finish().is_err());
     }

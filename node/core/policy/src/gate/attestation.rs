@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
 use super::forwarding::{has_key_in_authorization, has_password, remove_keys};
-use crate::policy::{DocumentVersion, Gate, MatchedRoutes};
+use crate::policy::{DocumentVersion, Encoding, Gate, MatchedRoutes};
 
 /// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
 ///
@@ -35,6 +35,8 @@ pub struct Attestation {
     pub plan_version: Option<DocumentVersion>,
     /// Set if the edge caches, so that the serving node does not. One cache could refill the other during a purge.
     pub caching: Option<EdgeCaching>,
+    /// The client's encoding, in which the serving node may send the body of the response.
+    pub encoding: Option<Encoding>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,6 +125,7 @@ impl Attestation {
             is_selected: false,
             plan_version: None,
             caching: None,
+            encoding: None,
         }
     }
 
@@ -157,6 +160,9 @@ impl Attestation {
         }
         if let Some(caching) = self.caching {
             line.extend([" ", caching.word()]);
+        }
+        if let Some(encoding) = self.encoding {
+            line.extend([" ", ENCODING, encoding.name()]);
         }
         headers.insert_known(HEADER, line);
     }
@@ -251,6 +257,7 @@ impl Attestation {
             .clone()
             .find_map(|word| EdgeCaching::ALL.into_iter().find(|caching| caching.word() == word));
         let description = fields.clone().find_map(|word| word.strip_prefix(DESCRIPTION)?.parse().ok());
+        let encoding = fields.clone().find_map(|word| Encoding::named(word.strip_prefix(ENCODING)?));
         let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
         Some(Self {
             verifier,
@@ -261,6 +268,7 @@ impl Attestation {
             is_selected,
             plan_version,
             caching,
+            encoding,
         })
     }
 }
@@ -270,6 +278,7 @@ const SCHEME: &str = "Graticule";
 const SELECTED: &str = "selected";
 const PASSWORD: &str = "password";
 const PLAN: &str = "plan=";
+const ENCODING: &str = "encoding=";
 const DESCRIPTION: &str = "api=";
 /// The guard that stands for `validate = "block"`.
 const VALIDATION: Fingerprint = Fingerprint(u128::from_be_bytes(*b"openapi validate"));
@@ -300,6 +309,7 @@ mod tests {
     fn words_of_later_releases_are_ignored() {
         assert!(read("Graticule 1f - header").is_some());
         assert_eq!(read("Graticule 1f - header more words"), read("Graticule 1f - header"));
+        assert_eq!(read("Graticule 1f - header encoding=later"), read("Graticule 1f - header"));
     }
 
     #[test]
@@ -365,7 +375,7 @@ mod tests {
         #[test]
         fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, has_password: bool, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, guards: ask, description: plan.and_then(NonZeroU64::new), has_api_keys: keys > 0, secret: if keys > 1 { Some(Secret::ApiKey) } else { has_password.then_some(Secret::Password) }, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
+            let attestation = Attestation { verifier, guards: ask, description: plan.and_then(NonZeroU64::new), has_api_keys: keys > 0, secret: if keys > 1 { Some(Secret::ApiKey) } else { has_password.then_some(Secret::Password) }, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]), encoding: plan.map(|plan| Encoding::NAMES[(plan % 3) as usize].1) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

@@ -41,6 +41,16 @@ keys! {
     }
 }
 
+impl Compression {
+    /// Returns whether the body of a response is compressed for a client that accepts it. `body_bytes` is the length of
+    /// the body if that is known without `Content-Length`.
+    pub fn covers(&self, status: StatusCode, response: &Headers, body_bytes: Option<u64>) -> bool {
+        status != StatusCode::NOT_MODIFIED
+            && !is_range(status, response)
+            && is_negotiable(self, status, response, body_bytes)
+    }
+}
+
 impl RoutePolicy for Compression {
     const DECLARED: Key =
         key!("compression", "Compresses responses.", table(Self::KEYS).also(words([true, false])));
@@ -88,6 +98,11 @@ impl Encoding {
     /// Returns the name in headers and documents.
     pub const fn name(self) -> &'static str {
         Self::NAMES[self as usize].0
+    }
+
+    /// Returns the encoding with exactly this [name](Self::name).
+    pub fn named(name: &str) -> Option<Self> {
+        Self::NAMES.iter().find(|(known, _)| *known == name).map(|(_, encoding)| *encoding)
     }
 }
 
@@ -161,6 +176,11 @@ impl<'r> Negotiation<'r> {
         Self { encoding: encoding.filter(|_| !forbids_transformation(request)), request }
     }
 
+    /// Returns the encoding that the client prefers, if any.
+    pub fn encoding(self) -> Option<Encoding> {
+        self.encoding
+    }
+
     /// Adapts the headers of a response, and returns the encoding that its body must get. `body_bytes` is
     /// the length of the body if that is known without `Content-Length`.
     ///
@@ -182,8 +202,7 @@ impl<'r> Negotiation<'r> {
             }
             return None;
         }
-        // Ranges refer to the bytes of the backend.
-        if status == StatusCode::PARTIAL_CONTENT || response.contains("content-range") {
+        if is_range(status, response) {
             return None;
         }
         let encoding = self.encoding?;
@@ -241,6 +260,11 @@ fn is_negotiable(
                 && declared_length(response).or(body_bytes).is_none_or(is_long_enough)
         }
     }
+}
+
+/// Ranges refer to the bytes of the backend, so they are never compressed.
+fn is_range(status: StatusCode, response: &Headers) -> bool {
+    status == StatusCode::PARTIAL_CONTENT || response.contains("content-range")
 }
 
 fn must_stay_unchanged(response: &Headers) -> bool {

@@ -1,12 +1,14 @@
 //! The body of a stored response, which can be read while it grows.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use graticule_node_policy::policy::Encoding;
 
 use crate::arena::Memory;
 use crate::block::Block;
+use crate::encoded::Encoded;
 
 /// A body that moves to the arena chunk by chunk, because its length may be unknown.
 #[derive(Debug, Default)]
@@ -15,6 +17,8 @@ pub struct Body {
     /// The chunk that is being filled.
     tail: Vec<u8>,
     is_sealed: bool,
+    /// Allocated when the body is first sent in any encoding.
+    encoded: OnceLock<Box<[Encoded; Encoding::NAMES.len()]>>,
 }
 
 /// Bytes within one piece of a body, which keep it from being recycled.
@@ -82,12 +86,21 @@ impl Body {
         }
     }
 
-    /// Returns the number of its extents in the arena.
-    pub(crate) fn pieces(&self) -> usize {
-        self.stored.pieces()
+    pub fn encoded(&self, encoding: Encoding) -> &Encoded {
+        &self.encoded.get_or_init(Box::default)[encoding as usize]
     }
 
-    /// Returns the memory of a sealed body.
+    /// Returns its compressed copies.
+    pub(crate) fn copies(&self) -> impl Iterator<Item = Arc<Self>> {
+        self.encoded.get().into_iter().flat_map(|encoded| encoded.iter().filter_map(Encoded::copy))
+    }
+
+    /// Returns the number of extents that it and its copies have in the arena.
+    pub(crate) fn pieces(&self) -> usize {
+        self.stored.pieces() + self.copies().map(|copy| copy.stored.pieces()).sum::<usize>()
+    }
+
+    /// Returns the memory of a sealed body, without its copies.
     pub(crate) fn weight(&self) -> usize {
         self.stored.weight()
     }

@@ -235,8 +235,15 @@ impl Entry {
     }
 
     pub(crate) fn weight(&self) -> usize {
-        self.head.weight() + self.body.weight()
+        self.head.weight()
+            + self.body.weight()
+            + self.body.copies().map(|copy| copy_weight(&copy)).sum::<usize>()
     }
+}
+
+/// Returns what a compressed copy adds to the weight of an entry.
+pub(crate) fn copy_weight(copy: &Body) -> usize {
+    allocated(ARC_BYTES + size_of::<Body>()) + copy.weight()
 }
 
 const AGE: KnownName = KnownName::new("age: ");

@@ -10,7 +10,7 @@ use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::{Fleet, Policy, Tenant, TenantId};
+use graticule_node_policy::policy::{Encoding, Fleet, Policy, Tenant, TenantId};
 
 use crate::body::Body;
 use crate::entry::{Entry, Head};
@@ -222,6 +222,24 @@ impl<W> Store<W> {
             self.end(ticket, Some(&entry.body));
         }
         self.make_room(&tenant, 0);
+    }
+
+    /// Keeps a compressed `copy` of a body that a request with `profile` has found, unless the body is gone or has a
+    /// shorter one. The copy counts as a part of the entry.
+    pub fn add_copy(
+        &mut self,
+        tenant: &TenantId,
+        profile: &Profile,
+        body: &Arc<Body>,
+        encoding: Encoding,
+        copy: Body,
+    ) {
+        // An entry that nearly fills the cache would be evicted for its own copy, and be fetched again and again.
+        if body.weight() + copy.weight() > self.statistics.bytes_max / 2 {
+            return;
+        }
+        self.change(tenant, |partition| partition.entries.add_copy(profile.key, body, encoding, copy));
+        self.make_room(tenant, 0);
     }
 
     /// Ends a fetch. A body that is not stored counts until its client has read it.

@@ -67,7 +67,7 @@ pub(super) fn serve(
 ) -> Served {
     let now = request.gateway.world.clock.now();
     let Some(object) = entry.head.object.clone() else {
-        return Served::from_entry(entry, &request.head, status, now);
+        return Served::from_entry(&request.gateway, entry, &request.profile, &request.head, status, now);
     };
     let Reply { status: code, headers, content } =
         entry.reply(&request.head.method, &request.head.headers, now);

@@ -21,7 +21,7 @@ use crate::pipeline::edge_gate::{AppliedGate, EdgeGate};
 use crate::pipeline::edge_request::Caching;
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::RequestFacts;
-use crate::pipeline::{AttemptResult, idempotency, portal, responses, serving_pin, spill};
+use crate::pipeline::{AttemptResult, compression, idempotency, portal, responses, serving_pin, spill};
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
 
@@ -128,7 +128,10 @@ impl RelayAttempt<'_> {
                 }
             });
         }
-        let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
+        let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
+        if outcome.is_some() {
+            compression::from_tunnel(&mut response);
+        }
         if let Some(outcome) = outcome
             && responses::is_marked_as_rejection(response.headers())
         {

@@ -15,8 +15,8 @@ use graticule_node_policy::gate::{
     HeldCredential, SUBJECT, Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    ClientCountry, Content, CredentialPlace, DocumentVersion, FieldClient, Gate, MatchedRoutes, PlaceKind,
-    Tenant, TenantIndex, Waf,
+    ClientCountry, Compression, Content, CredentialPlace, DocumentVersion, Encoding, FieldClient, Gate,
+    MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
 };
 use graticule_node_routing::decide::{RelayedRequest, Snapshot};
 
@@ -167,6 +167,13 @@ impl RelayedGate {
 
     pub(super) fn controls_request_headers(&self, snapshot: &Snapshot) -> bool {
         self.own(snapshot).is_some_and(|(gate, routes)| gate.controls_request_headers(routes))
+    }
+
+    /// Returns the encoding that the edge has asked for, with this node's settings. So both documents must permit compression.
+    pub(super) fn compression<'g>(&'g self, snapshot: &'g Snapshot) -> Option<(Encoding, &'g Compression)> {
+        let encoding = self.attestation?.encoding?;
+        let (gate, routes) = self.own(snapshot)?;
+        Some((encoding, gate.compression(routes)?))
     }
 
     fn edge_caching(&self) -> Option<EdgeCaching> {

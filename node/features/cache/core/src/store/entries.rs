@@ -9,12 +9,13 @@ use std::time::Duration;
 use graticule_node_atomics::Moment;
 use graticule_node_base::RegionSet;
 use graticule_node_http::headers::Headers;
+use graticule_node_policy::policy::Encoding;
 use smallvec::SmallVec;
 
 use super::downloads::Downloads;
 use super::purge_log::PurgeLog;
 use crate::body::Body;
-use crate::entry::Entry;
+use crate::entry::{Entry, copy_weight};
 use crate::purge::Mark;
 use crate::request::{Key, Profile};
 use crate::secret::Digest;
@@ -161,6 +162,24 @@ impl Entries {
         self.account.charge(entry);
     }
 
+    pub(super) fn add_copy(&mut self, key: Key, body: &Arc<Body>, encoding: Encoding, copy: Body) {
+        let Some(resource) = self.resources.get(&key) else { return };
+        // Revalidations can leave a body in several variants, each of which is charged for it.
+        let holders =
+            resource.variants.iter().filter(|variant| Arc::ptr_eq(&variant.entry.body, body)).count();
+        let encoded = body.encoded(encoding);
+        let old = encoded.copy();
+        if holders == 0 || old.as_ref().is_some_and(|old| old.length() <= copy.length()) {
+            return;
+        }
+        self.account.bytes += holders * copy_weight(&copy);
+        encoded.replace(Arc::new(copy));
+        if let Some(old) = old {
+            self.account.bytes -= holders * copy_weight(&old);
+            self.account.count_while_read(&old);
+        }
+    }
+
     pub(super) fn remove(&mut self, key: Key, entry: &Arc<Entry>) {
         if let Some(resource) = self.resources.get_mut(&key) {
             resource.remove(&mut self.account, |variant| Arc::ptr_eq(&variant.entry, entry));
@@ -256,16 +275,28 @@ impl Account {
         self.entries += 1;
         self.bytes += entry.weight();
         // A revalidated entry takes over the body of the one that it replaces.
-        if Arc::weak_count(&entry.body) > 0 {
-            self.forget(|body| body.as_ptr() == Arc::as_ptr(&entry.body));
+        self.take_over(&entry.body);
+        entry.body.copies().for_each(|copy| self.take_over(&copy));
+    }
+
+    fn take_over(&mut self, body: &Arc<Body>) {
+        if Arc::weak_count(body) > 0 {
+            self.forget(|other| other.as_ptr() == Arc::as_ptr(body));
         }
     }
 
     fn release(&mut self, entry: &Arc<Entry>) {
         self.entries -= 1;
         self.bytes -= entry.weight();
-        if Arc::strong_count(entry) > 1 || Arc::strong_count(&entry.body) > 1 {
+        let is_held = Arc::strong_count(entry) > 1 || Arc::strong_count(&entry.body) > 1;
+        if is_held {
             self.count_while_read(&entry.body);
+        }
+        for copy in entry.body.copies() {
+            // The body and this loop are two of the owners.
+            if is_held || Arc::strong_count(&copy) > 2 {
+                self.count_while_read(&copy);
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tests of memory, purges, changing documents and collapsing.
 
 use super::*;
-use crate::testing::{BYTES_MAX, FRESH, Node, URL, policy, regions};
+use crate::testing::{BYTES_MAX, FRESH, Node, URL, memory, policy, regions};
 
 fn purge(node: &mut Node, marks: impl IntoIterator<Item = Mark>) {
     node.store.purge(&"a".parse().unwrap(), &Purge::Marked(marks.into_iter().collect()));
@@ -252,4 +252,71 @@ fn personal_response_stops_collapsing_for_its_audience_and_ten_seconds() {
             expected
         );
     }
+}
+
+fn add_copy(node: &mut Node, body: &Arc<Body>, bytes: usize) {
+    let mut copy = Body::default();
+    copy.push(&vec![0; bytes], &memory());
+    copy.seal(&memory());
+    let get = node.get(URL, "");
+    let lookup = get.lookup(&node.policy);
+    node.store.add_copy(&lookup.tenant.id, lookup.profile, body, Encoding::Gzip, copy);
+}
+
+fn copy_length(body: &Body) -> Option<usize> {
+    body.encoded(Encoding::Gzip).copy().map(|copy| copy.length())
+}
+
+#[test]
+fn shortest_copy_counts_as_a_part_of_its_entry() {
+    let mut node = Node::new("cache = true");
+    node.put(URL, "", FRESH, 100_000);
+    let body = Arc::clone(&node.find(URL, "").unwrap().body);
+    let plain_bytes = node.store.statistics().bytes;
+    for (offered, kept) in [(30_000, 30_000), (20_000, 20_000), (25_000, 20_000)] {
+        add_copy(&mut node, &body, offered);
+        assert_eq!(copy_length(&body), Some(kept));
+        assert!((kept..kept + 1_000).contains(&(node.store.statistics().bytes - plain_bytes)));
+    }
+    node.store.purge_all_tenants();
+    node.sweep();
+    add_copy(&mut node, &body, 10_000);
+    assert_eq!((node.store.statistics().bytes, copy_length(&body)), (0, Some(20_000)));
+}
+
+#[test]
+fn copy_evicts_other_entries_but_is_refused_for_one_that_fills_the_cache() {
+    let mut node = Node::new("cache = true");
+    flood(&mut node, "a.example", 0..300);
+    for (body_bytes, expected) in [(BYTES_MAX / 4, Some(100_000)), (BYTES_MAX / 2, None)] {
+        node.put(URL, "", FRESH, body_bytes);
+        let body = Arc::clone(&node.find(URL, "").unwrap().body);
+        add_copy(&mut node, &body, 100_000);
+        assert_eq!(copy_length(&body), expected);
+        assert!(node.store.statistics().bytes <= BYTES_MAX);
+    }
+}
+
+#[test]
+fn copy_survives_a_revalidation_and_counts_until_its_last_reader_is_done() {
+    let mut node = Node::new("cache = true");
+    node.put(URL, "", FRESH, 200_000);
+    let body = Arc::clone(&node.find(URL, "").unwrap().body);
+    add_copy(&mut node, &body, 150_000);
+    let stored_bytes = node.store.statistics().bytes;
+    let read = body.encoded(Encoding::Gzip).copy().unwrap();
+
+    let get = node.get(URL, "");
+    let ticket = node.begin(&get);
+    let head = Arc::into_inner(node.entry(&get, 200, FRESH, b"").unwrap()).unwrap().head;
+    node.store.complete(ticket, &Arc::new(Entry { head, body }), &node.policy, node.now);
+    assert_eq!(copy_length(&node.find(URL, "").unwrap().body), Some(150_000));
+    assert_eq!(node.store.statistics().bytes, stored_bytes);
+
+    node.store.purge_all_tenants();
+    node.sweep();
+    assert!((150_000..160_000).contains(&node.store.statistics().bytes));
+    drop(read);
+    node.sweep();
+    assert_eq!(node.store.statistics().bytes, 0);
 }
