@@ -38,7 +38,7 @@ impl Encoded {
 
     /// Counts a response in this encoding. Returns the effort for a new copy, if one is due that no one has claimed.
     pub fn count_hit(&self) -> Option<Effort> {
-        let next = |hits| (hits < THOROUGH_HITS_MIN).then(|| hits + 1);
+        let next = |hits: u8| (hits < THOROUGH_HITS_MIN).then(|| hits + 1);
         let is_popular = self.hits.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_err();
         let effort = if is_popular { Effort::Thorough } else { Effort::Quick };
         (self.claimed.load(Ordering::Relaxed) < effort as u8).then_some(effort)

@@ -57,8 +57,8 @@ fn damaged_stream_and_wrong_length_are_errors() {
             for (case, data, length) in [
                 ("empty", &[][..], None),
                 ("truncated", &data[..data.len() - 1], None),
-                ("continued", &[data, b"more"].concat(), None),
-                ("not compressed", &content, None),
+                ("continued", &[data, b"more"].concat()[..], None),
+                ("not compressed", &content[..], None),
                 ("longer", data, Some(content.len() - 1)),
                 ("shorter", data, Some(content.len() + 1)),
             ] {
