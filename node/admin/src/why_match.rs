@@ -12,7 +12,7 @@ pub(super) fn find(
     decision: Decision,
 ) -> WhyMatch {
     // The tenant has the routes with residency, and its gate those with request policies.
-    let of_gate = tenant.gate.iter().flat_map(|gate| &gate.routes).map(|route| &route.path_prefix);
+    let of_gate = tenant.gate.iter().flat_map(|gate| gate.routes.iter()).map(|route| &route.path_prefix);
     let of_residency = tenant.route_for(content.path).and_then(|at| tenant.routes.get(at));
     let exact = tenant
         .routes

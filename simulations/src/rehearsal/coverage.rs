@@ -118,7 +118,7 @@ impl Coverage<'_> {
             keys! { Route = route; simulated: path_prefix, residency; }
         }
         self.pools(pools);
-        for named_pools in named {
+        for named_pools in &**named {
             keys! { NamedPools = named_pools; simulated: name, shared, regions; examined: pools; }
             self.pools(pools);
         }

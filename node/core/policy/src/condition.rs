@@ -5,6 +5,7 @@ use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::{HeaderName, HeaderValue, Method};
 
+use crate::index::{Key, Kind};
 use crate::regex::Regex;
 
 /// The properties of a request that content rules match.
@@ -128,6 +129,20 @@ impl ContentCondition {
         self.path_prefix.clone().or_else(|| PathPrefix::new(self.path.as_deref()?)).unwrap_or_default()
     }
 
+    /// Returns the keys of the requests that match, in any spelling of their paths. It leaves out `path_regex`.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
+        let headers = self.headers.iter().filter_map(|HeaderCondition { name, value }| {
+            Some(Key::named(Kind::Header, name.as_str().as_bytes(), value.exact()?.as_bytes()))
+        });
+        let queries = self.queries.iter().filter_map(|QueryMatch { name, value }| {
+            let [name, value] = [&**name, value.exact()?].map(|part| decoded(part).collect::<Vec<_>>());
+            Some(Key::named(Kind::Query, &name, &value))
+        });
+        let cookie =
+            self.cookie.iter().map(|it| Key::named(Kind::Cookie, it.name.as_bytes(), it.value.as_bytes()));
+        Key::path(self.prefix().as_str()).into_iter().chain(headers).chain(queries).chain(cookie)
+    }
+
     /// Returns whether the headers, query and cookie of a request match.
     pub(crate) fn matches_fields(&self, content: &Content<'_>) -> bool {
         self.headers.iter().all(|header| header.matches(content.headers))
@@ -142,6 +157,12 @@ fn has_host_labels(headers: &Headers, labels: u8) -> bool {
     let Some(host) = headers.host() else { return true };
     let name = host.split(|byte| *byte == b':').next().unwrap_or_default();
     name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count() == usize::from(labels)
+}
+
+impl ValueMatch {
+    fn exact(&self) -> Option<&str> {
+        if let Self::Exact(value) = self { Some(value) } else { None }
+    }
 }
 
 impl HeaderCondition {
@@ -175,10 +196,17 @@ impl From<HeaderMatch> for HeaderCondition {
 
 impl CookieMatch {
     fn matches(&self, headers: &Headers) -> bool {
-        headers.cookie_pairs().any(|cookie| match cookie.trim_ascii().strip_prefix(self.name.as_bytes()) {
-            Some([b'=', b'"', value @ .., b'"'] | [b'=', value @ ..]) => value == self.value.as_bytes(),
-            _ => false,
-        })
+        let expected = (self.name.as_bytes(), self.value.as_bytes());
+        headers.cookie_pairs().filter_map(split_cookie).any(|cookie| cookie == expected)
+    }
+}
+
+/// Returns the name and the value, without quotes, as conditions compare them: with any spaces around the `=`.
+pub(crate) fn split_cookie(pair: &[u8]) -> Option<(&[u8], &[u8])> {
+    let pair = pair.trim_ascii();
+    let (name, rest) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+    match &rest[1..] {
+        [b'"', value @ .., b'"'] | value => Some((name, value)),
     }
 }
 
@@ -311,9 +339,19 @@ mod tests {
         let matches = |line: &str| claim.matches(&Headers::from_iter([("cookie", line)]));
         assert!(["canary=1", "a=b; canary=1;c=d", "canary=\"1\""].into_iter().all(matches));
         assert!(
-            !["canary=10", "xcanary=1", "canary2=1", "a=canary=1", "Canary=1", "canary", ""]
-                .into_iter()
-                .any(matches)
+            ![
+                "canary=10",
+                "xcanary=1",
+                "canary2=1",
+                "a=canary=1",
+                "Canary=1",
+                "canary =1",
+                "canary= 1",
+                "canary",
+                ""
+            ]
+            .into_iter()
+            .any(matches)
         );
     }
 }

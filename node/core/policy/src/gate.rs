@@ -46,6 +46,7 @@ pub use forwarding::{
 };
 pub use held_credential::{HeldCredential, Secrets};
 pub use idempotency_key::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
+pub(crate) use idempotency_key::{pool_replaces_key, rule_replaces_key};
 pub use model_access::{AttestedModels, ModelAccess};
 pub use own_response::own_response;
 pub use pinned_caller::pinned_caller;

@@ -7,6 +7,7 @@ mod digest;
 pub mod document;
 mod effect;
 pub mod gate;
+mod index;
 mod names;
 pub mod policy;
 mod prefix_match;

@@ -21,6 +21,7 @@ mod fallback;
 mod fleet;
 mod host_regions;
 mod mode;
+mod named_pools;
 mod path_residency;
 mod pin;
 mod pool;
@@ -57,6 +58,7 @@ pub use fleet::{Fleet, Region};
 pub use host_regions::RestrictedDomains;
 pub(crate) use host_regions::widest;
 pub use mode::Mode;
+pub use named_pools::NamedPools;
 pub use path_residency::SimilarPaths;
 pub use pin::Pin;
 pub use pool::{AffinityCookie, BackendAuthorities, SessionHeader};
@@ -77,7 +79,7 @@ pub(crate) use shared_cors::SharedCors;
 pub(crate) use sign_in::ClientSecret;
 pub use sign_in::SignIn;
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};
-pub use tenant::{NamedPools, SpillScope, Succession, Tenant, TenantSettings};
+pub use tenant::{SpillScope, Succession, Tenant, TenantSettings};
 pub use tenant_matcher::{
     CredentialMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
 };
@@ -89,6 +91,7 @@ pub use crate::condition::{
 };
 pub use crate::condition::{cookies, decoded as decoded_query};
 pub use crate::digest::Digest;
+pub use crate::index::Indexed;
 pub use crate::names::{
     ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, ListenerName,
     ListenerNameError, OwnerName, OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,

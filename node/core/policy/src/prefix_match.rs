@@ -45,6 +45,27 @@ fn is_similar(prefix: &str, path: &str) -> bool {
     true
 }
 
+/// Visits each beginning of a normalized path that a prefix of up to `depth_max` segments can match, with its number of
+/// segments and a hash. The hash ignores letter case and padding, so it equals that of every prefix which matches there.
+#[inline]
+pub(crate) fn visit_prefix_hashes(path: &str, depth_max: usize, mut visit: impl FnMut(usize, u64)) {
+    let (mut rest, mut depth, mut hash) = (path.as_bytes(), 0, 0_u64);
+    while depth <= depth_max {
+        if let [] | [b'/' | b'.' | b'%', ..] = rest {
+            visit(depth, hash);
+        }
+        rest = match rest {
+            [] => return,
+            [b'.', after @ ..] | [b'%', b'0' | b'1', _, after @ ..] | [b'%', b'2', b'0', after @ ..] => after,
+            [byte, after @ ..] => {
+                depth += usize::from(*byte == b'/');
+                hash = (hash ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(FNV_PRIME);
+                after
+            }
+        };
+    }
+}
+
 /// Returns whether `regex` matches a normalized path as it is, or without padding, a trailing `/` or a format.
 pub(crate) fn matches_loosely(regex: &Regex, path: &str) -> bool {
     let unpadded = path.split('/').map(without_padding).collect::<Vec<_>>().join("/");
@@ -90,6 +111,8 @@ fn is_padding(mut suffix: &str) -> bool {
         };
     }
 }
+
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 #[cfg(test)]
 mod tests {

@@ -81,13 +81,18 @@ impl Regex {
         self.0.table.matches_after(prefix.as_bytes())
     }
 
+    /// Returns whole segments with which all matching paths begin, in lower case: `/a` for `^/a/b+`.
+    pub(crate) fn leading_segments(&self) -> String {
+        self.0.table.leading_segments()
+    }
+
     /// Returns a shortest match that continues `start` with letters, digits and `punctuation`.
     pub(crate) fn example(&self, start: &str, punctuation: &[u8]) -> Option<String> {
         let alphabet = (b'a'..=b'z').chain(b'0'..=b'9').chain(b'A'..=b'Z').chain(punctuation.iter().copied());
         self.0.table.shortest_match(start, &alphabet.collect::<Vec<_>>())
     }
 
-    fn compile(source: &str, bytes_max: usize) -> Result<Self, RegexError> {
+    pub(crate) fn compile(source: &str, bytes_max: usize) -> Result<Self, RegexError> {
         let nfa = nfa(source, WhichCaptures::None)?;
         // Computing one transition can visit all states of the NFA, so the weight bounds the time to compile.
         let weight = 1 + nfa.states().iter().map(steps).sum::<usize>() / STEPS_PER_WEIGHT;

@@ -15,6 +15,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 use http::Method;
 
 use crate::digest::Digest;
+use crate::index::{Indexed, Key, Keyed};
 use crate::prefix_match::PrefixMatch;
 
 pub(crate) mod access;
@@ -157,9 +158,9 @@ pub struct Gate {
     /// The tenant's own tables, for requests that no route matches.
     pub general: GateRoute,
     /// The routes that have tables of the gate, longest path prefix first.
-    pub routes: Vec<GateRoute>,
+    pub routes: Indexed<GateRoute>,
     /// All content rules in their order, if any of them has a policy.
-    pub rules: Vec<GateRule>,
+    pub rules: Indexed<GateRule>,
     /// The digest of the matches and policies of `rules`.
     pub rules_digest: Digest,
     /// The request headers that only the gate may set. They are removed from the requests of clients.
@@ -205,8 +206,18 @@ impl<T> Written<T> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GateRouteIndex(u16);
 
+impl Keyed for GateRoute {
+    type Summary = ();
+
+    fn keys(&self) -> Vec<Key> {
+        Key::path(self.path_prefix.as_str()).into_iter().collect()
+    }
+
+    fn summarize(_: &[Self]) {}
+}
+
 impl GateRouteIndex {
-    pub(crate) fn position(self) -> usize {
+    pub fn position(self) -> usize {
         self.0.into()
     }
 }
@@ -234,7 +245,8 @@ impl Gate {
             rule: None,
             similar_rules: Vec::new(),
         };
-        for (index, route) in (0..).map(GateRouteIndex).zip(&self.routes) {
+        for (at, route) in self.routes.candidates(|search| search.add_path(path)) {
+            let index = GateRouteIndex(at as u16);
             match PrefixMatch::of(&route.path_prefix, path) {
                 Some(PrefixMatch::Exact) => matched.exact.0 = matched.exact.0.min(index.0),
                 Some(PrefixMatch::Similar) => matched.similar.push(index),
@@ -373,7 +385,7 @@ impl Gate {
 
     /// Returns the tenant's own tables and all routes.
     pub fn all_routes(&self) -> impl Iterator<Item = &GateRoute> + Clone {
-        std::iter::once(&self.general).chain(&self.routes)
+        std::iter::once(&self.general).chain(self.routes.iter())
     }
 }
 

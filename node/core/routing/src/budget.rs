@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
+use smallvec::SmallVec;
 
 use crate::quota::Quotas;
 
@@ -122,6 +123,29 @@ impl Budgets {
         self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
     }
 
+    /// Returns the limiters of the `wanted` budgets that count a request, in the order in which it passes them.
+    #[inline]
+    fn counting(
+        &self,
+        tenant: TenantIndex,
+        request: &BudgetRequest<'_>,
+        wanted: impl Fn(&Budget) -> bool,
+    ) -> SmallVec<[&Arc<Limiter>; 8]> {
+        let mut counting = SmallVec::<[&Arc<Limiter>; 8]>::new();
+        let Some(document) = self.tenants.get(tenant.0 as usize) else { return counting };
+        let all = self.of(tenant);
+        for (_, budget) in request.candidates(document) {
+            if wanted(budget)
+                && request.is_counted_by(budget)
+                && let Ok(at) = all.binary_search_by_key(&rank(budget), |limiter| rank(&limiter.budget))
+            {
+                counting.push(&all[at]);
+            }
+        }
+        counting.sort_unstable_by_key(|&limiter| rank(&limiter.budget));
+        counting
+    }
+
     /// Returns the limiters for the next document of a tenant, in the order in which requests pass them. New ones share
     /// equal policy headers through `headers`.
     fn next_limiters(&self, tenant: &Tenant, headers: &mut BTreeSet<Arc<str>>) -> Arc<[Arc<Limiter>]> {
@@ -151,14 +175,19 @@ impl Budgets {
             }
             limiters.push(Arc::new(limiter));
         }
-        // What the limit of one client rejects is no demand for the tenant's limit.
-        limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
+        limiters.sort_by(|one, other| rank(&one.budget).cmp(&rank(&other.budget)));
         limiters.into()
     }
 
     fn get(&self, key: &BudgetKey) -> Option<&Arc<Limiter>> {
         self.all.get(self.all.binary_search_by(|limiter| limiter.key.cmp(key)).ok()?)
     }
+}
+
+/// Orders the limiters of a tenant. Its own limits come last, because what the limit of one client rejects is no demand
+/// for them.
+fn rank(budget: &Budget) -> (bool, &str) {
+    (matches!(budget.limit, BudgetLimit::Fleet { .. }), &budget.name)
 }
 
 #[cfg(test)]

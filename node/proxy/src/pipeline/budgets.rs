@@ -130,7 +130,11 @@ impl EdgeBudgets {
         let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
         let request = budget_request(gateway, Some(tenant), facts, record, *subject);
         let quotas = EdgeQuotas {
-            quotas: snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| !budget.is_for_models()),
+            quotas: snapshot
+                .budgets
+                .quotas
+                .for_request(index, tenant, &request)
+                .filter(|(budget, _)| !budget.is_for_models()),
             request: &request,
             control: &gateway.shared.quotas,
             now_s: gateway.shared.time.now_s(&*gateway.world.clock),

@@ -18,9 +18,9 @@ use super::tenant::{
     TenantDocument, UnknownClientRule, pool,
 };
 use crate::policy::{
-    Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, Pin, PoolIndex, PoolName,
-    PoolShare, Portal, Primary, Receive, Receiving, Residency, Route, SimilarPaths, SpillScope, Tenant,
-    TenantSettings, TrafficSplit, UnknownLocation, WrittenResidency,
+    Ask, ContentRule, Gate, Indexed, Inherited, NamedPools, Permission, PermittedCountries, Pin, PoolIndex,
+    PoolName, PoolShare, Portal, Primary, Receive, Receiving, Residency, Route, SimilarPaths, SpillScope,
+    Tenant, TenantSettings, TrafficSplit, UnknownLocation, WrittenResidency,
 };
 
 mod model_budgets;
@@ -134,7 +134,7 @@ impl Resolver<'_> {
             mode: document.mode.value,
             acme: document.acme,
             similar_paths: SimilarPaths::of(&residency, &routes),
-            routes: routes.into(),
+            routes: routes.into_iter().collect(),
             residency,
             portal,
             written_residency,
@@ -147,7 +147,7 @@ impl Resolver<'_> {
             forward_http: document
                 .forward_http
                 .as_ref()
-                .and_then(|name| named_index(&named, name))
+                .and_then(|name| named.index_of(name))
                 .map(TrafficSplit::all_to),
             named,
             expose_region: document.expose_region,
@@ -166,7 +166,7 @@ impl Resolver<'_> {
                 })
             }),
             limits: document.limits,
-            budgets: Arc::clone(&document.budgets),
+            budgets: document.budgets.clone(),
             addresses: document.addresses,
             gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
             models: self.models.map(|models| Arc::clone(&models.aliases)),
@@ -175,7 +175,7 @@ impl Resolver<'_> {
     }
 
     /// Returns those of `named_pools`, followed by the shared cells.
-    fn named_pools(&self, document: &TenantDocument) -> Vec<NamedPools> {
+    fn named_pools(&self, document: &TenantDocument) -> Indexed<NamedPools> {
         let fleet = self.fleet.fleet();
         let borrow = |name: &PoolName, shared: &PoolName| {
             let pools = fleet.shared_pool(shared)?.clone();
@@ -296,7 +296,7 @@ impl Resolver<'_> {
     fn warn_about_unusable_primary(&self, document: &TenantDocument, tenant: &Tenant) {
         let Some(primary) = &document.primary else { return };
         let Some(region) = self.index(&primary.region.value) else { return };
-        let cell = primary.pool.as_ref().and_then(|name| named_index(&tenant.named, name));
+        let cell = primary.pool.as_ref().and_then(|name| tenant.named.index_of(name));
         let fault = if !tenant.permitted_regions().contains(region) {
             "is not permitted"
         } else if !cell.map_or(tenant.backend_regions(), |cell| tenant.regions_of(cell)).contains(region) {
@@ -492,10 +492,10 @@ fn portal(
     Arc::new(portal)
 }
 
-fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
+fn content_rule(rule: &RawContentRule, named: &Indexed<NamedPools>) -> ContentRule {
     let index = |name: &Option<PoolName>| match name {
         None => Some(PoolIndex::UNNAMED),
-        Some(name) => named_index(named, name),
+        Some(name) => named.index_of(name),
     };
     let share =
         |(name, weight): &(Option<PoolName>, u32)| Some(PoolShare { pool: index(name)?, weight: *weight });
@@ -505,11 +505,6 @@ fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
         TrafficSplit::new(rule.shares.iter().filter_map(share)).with_failing(rule.failing)
     };
     ContentRule { name: rule.name.clone(), condition: rule.condition.clone(), split, primary: rule.primary }
-}
-
-fn named_index(named: &[NamedPools], name: &PoolName) -> Option<PoolIndex> {
-    // The number of names is limited, so the index fits.
-    named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u16 + 1))
 }
 
 /// Returns whether some rules rely on the default of `receive`, although no region may decrypt all paths of some clients.

@@ -13,6 +13,7 @@ use http::Method;
 
 use super::{ConsumerName, RequestValue};
 use crate::condition::{Content, ContentCondition};
+use crate::index::{Indexed, Key, Keyed, Kind};
 use crate::prefix_match::PrefixMatch;
 
 /// A limit for those requests of a tenant that match a condition.
@@ -304,6 +305,44 @@ impl Budget {
         };
         let is_as_strict = !self.shadow && (!self.local || other.local);
         other.shadow || is_as_strict && self.unit == other.unit && is_lower && self.counts_requests_of(other)
+    }
+}
+
+impl Keyed for Budget {
+    type Summary = ();
+
+    fn keys(&self) -> Vec<Key> {
+        let rule = self.rule.iter().map(|name| Key::named(Kind::Name, name.as_bytes(), b""));
+        let consumer =
+            self.consumer.iter().map(|name| Key::named(Kind::Consumer, name.as_str().as_bytes(), b""));
+        self.condition.keys().chain(rule).chain(consumer).collect()
+    }
+
+    fn summarize(_: &[Self]) {}
+}
+
+impl Indexed<Budget> {
+    /// Returns the budgets that may count a request, with their positions, in order. `rule` names its content rule.
+    #[inline]
+    pub fn for_request<'b>(
+        &'b self,
+        content: &Content<'_>,
+        alternatives: &[String],
+        rule: Option<&str>,
+        consumer: Option<&ConsumerName>,
+    ) -> impl Iterator<Item = (usize, &'b Budget)> + Clone + use<'b> {
+        self.candidates(|search| {
+            search.add_content(content);
+            for path in alternatives {
+                search.add_path(path);
+            }
+            if let Some(name) = rule {
+                search.add_named(Kind::Name, name.as_bytes(), b"");
+            }
+            if let Some(name) = consumer {
+                search.add_named(Kind::Consumer, name.as_str().as_bytes(), b"");
+            }
+        })
     }
 }
 

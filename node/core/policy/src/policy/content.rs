@@ -1,11 +1,13 @@
 //! Content rules, which select pools by the method, path, query and headers of a request.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use http::StatusCode;
+use http::{HeaderName, StatusCode};
 
 use super::PoolIndex;
 use crate::condition::ContentCondition;
+use crate::index::{Indexed, Key, Keyed};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentRule {
@@ -15,6 +17,52 @@ pub struct ContentRule {
     pub split: TrafficSplit,
     /// Whether its requests are writes, whatever their method.
     pub primary: Option<bool>,
+}
+
+/// What any of a tenant's content rules has.
+pub struct ContentSummary {
+    pub(super) has_names: bool,
+    has_splits: bool,
+    has_host_labels: bool,
+    /// The headers of conditions, each once.
+    headers: Box<[HeaderName]>,
+}
+
+impl Keyed for ContentRule {
+    type Summary = ContentSummary;
+
+    fn keys(&self) -> Vec<Key> {
+        let of_regex =
+            self.condition.path_regex.as_ref().and_then(|regex| Key::path(&regex.leading_segments()));
+        self.condition.keys().chain(of_regex).collect()
+    }
+
+    fn summarize(all: &[Self]) -> ContentSummary {
+        let conditions = all.iter().flat_map(|rule| &rule.condition.headers);
+        let headers: BTreeMap<_, _> = conditions.map(|header| (header.name.as_str(), &header.name)).collect();
+        ContentSummary {
+            has_names: all.iter().any(|rule| rule.name.is_some()),
+            has_splits: all.iter().any(|rule| rule.split.shares().len() > 1),
+            has_host_labels: all.iter().any(|rule| rule.condition.host_labels.is_some()),
+            headers: headers.into_values().cloned().collect(),
+        }
+    }
+}
+
+impl Indexed<ContentRule> {
+    /// Returns whether a rule divides its requests among several pools.
+    #[inline]
+    pub fn has_splits(&self) -> bool {
+        self.summary().is_some_and(|summary| summary.has_splits)
+    }
+
+    pub fn depends_on_host(&self) -> bool {
+        self.summary().is_some_and(|summary| summary.has_host_labels)
+    }
+
+    pub fn depends_on_header(&self, name: &str) -> bool {
+        self.summary().is_some_and(|summary| summary.headers.iter().any(|header| header == name))
+    }
 }
 
 /// One or more pools with their shares of the requests.

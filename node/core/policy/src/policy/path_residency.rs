@@ -8,12 +8,13 @@ use std::cmp::Reverse;
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::residency::{Permission, Residency, Route};
+use crate::index::{Indexed, Key, Keyed};
 use crate::prefix_match::{PrefixMatch, depth, unpadded};
 
 /// The rules for other spellings of the paths of a tenant's routes, longest prefix first. They are computed with the
 /// tenant, so that a request only looks them up.
 #[derive(Debug, Clone, Default)]
-pub struct SimilarPaths(Box<[SimilarRoute]>);
+pub struct SimilarPaths(Indexed<SimilarRoute>);
 
 #[derive(Debug, Clone)]
 struct SimilarRoute {
@@ -60,12 +61,17 @@ impl SimilarPaths {
     pub(super) fn find<'t>(
         &'t self,
         general: &'t Residency,
-        routes: &'t [Route],
+        routes: &'t Indexed<Route>,
         path: &str,
     ) -> (Option<usize>, &'t Residency) {
-        let exact = routes.iter().position(|route| route.path_prefix.matches(path));
+        if routes.is_empty() {
+            return (None, general);
+        }
+        let exact = routes.longest(path).map(|(at, _)| at);
+        let mut candidates = self.0.candidates(|search| search.add_path(path));
         let mut position = exact;
-        if let Some(similar) = self.0.iter().find(|route| PrefixMatch::of(&route.prefix, path).is_some())
+        if let Some((_, similar)) =
+            candidates.find(|(_, route)| PrefixMatch::of(&route.prefix, path).is_some())
             && exact != Some(similar.position)
         {
             // A route for the very spelling says what it means, so only a deeper one can add to it.
@@ -79,6 +85,23 @@ impl SimilarPaths {
         }
         (position, position.and_then(|at| routes.get(at)).map_or(general, |route| &route.residency))
     }
+}
+
+impl Indexed<Route> {
+    /// Returns the longest route whose prefix a normalized path has, with its position.
+    pub fn longest(&self, path: &str) -> Option<(usize, &Route)> {
+        self.candidates(|search| search.add_path(path)).find(|(_, route)| route.path_prefix.matches(path))
+    }
+}
+
+impl Keyed for SimilarRoute {
+    type Summary = ();
+
+    fn keys(&self) -> Vec<Key> {
+        Key::path(self.prefix.as_str()).into_iter().collect()
+    }
+
+    fn summarize(_: &[Self]) {}
 }
 
 impl SimilarRoute {
@@ -110,7 +133,14 @@ const NESTING_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_base::RegionIndex;
+    use graticule_node_base::testing::seeded;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
     use crate::document::testing::{loaded, tenant};
+    use crate::index::tests::{prefix, readings, sent_path};
     use crate::policy::{Policy, Receive};
 
     fn policy(general: &str, routes: &[(&str, &str)]) -> Policy {
@@ -127,6 +157,32 @@ mod tests {
         let names: Vec<_> =
             permitted.iter().map(|at| policy.fleet.region(at).unwrap().name.as_str()).collect();
         names.join(" ")
+    }
+
+    fn residency(regions: u8) -> Residency {
+        let regions = (0..8).filter(|at| regions >> at & 1 == 1).filter_map(RegionIndex::new);
+        Residency::for_all_clients(Permission::new([regions.collect()]))
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn index_finds_the_rules_that_a_linear_search_finds(
+            mut written in vec((prefix(), any::<u8>()), 5..20),
+            paths in vec(sent_path(), 20),
+        ) {
+            written.sort_by_key(|(prefix, _)| Reverse(prefix.as_str().len()));
+            let route = |(path_prefix, regions)| Route { path_prefix, residency: residency(regions) };
+            let routes: Indexed<Route> = written.into_iter().map(route).collect();
+            let general = residency(0x7f);
+            let similar = SimilarPaths::of(&general, &routes);
+            let (all_similar, all_routes) = (SimilarPaths(similar.0.linear()), routes.linear());
+            for path in paths.iter().flat_map(|path| readings(path)) {
+                let expected = all_similar.find(&general, &all_routes, &path);
+                prop_assert_eq!(similar.find(&general, &routes, &path), expected, "{}", path);
+            }
+        }
     }
 
     #[test]

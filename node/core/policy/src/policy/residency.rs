@@ -5,6 +5,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{ProviderName, Venue};
+use crate::index::{Key, Keyed};
 use crate::prefix_match::{PrefixMatch, depth};
 
 /// Where a tenant's requests may be served, recorded and received.
@@ -33,6 +34,19 @@ impl Route {
     pub fn is_below(&self, prefix: &PathPrefix) -> bool {
         depth(&self.path_prefix) > depth(prefix)
             && PrefixMatch::of(prefix, self.path_prefix.as_str()).is_some()
+    }
+}
+
+impl Keyed for Route {
+    /// The regions that some route permits.
+    type Summary = RegionSet;
+
+    fn keys(&self) -> Vec<Key> {
+        Key::path(self.path_prefix.as_str()).into_iter().collect()
+    }
+
+    fn summarize(all: &[Self]) -> RegionSet {
+        all.iter().map(|route| route.residency.reach()).fold(RegionSet::EMPTY, RegionSet::union)
     }
 }
 

@@ -9,9 +9,10 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, FeedName, Gate, HostPattern, HostProof, Life,
-    ListenerName, Mode, Models, Permission, Pin, PlanName, Pool, PoolIndex, PoolName, Portal, Primary,
-    RequestLimits, Residency, Route, SimilarPaths, TenantId, TenantMatch, TrafficSplit, WrittenResidency,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, FeedName, Gate, HostPattern, HostProof,
+    Indexed, Life, ListenerName, Mode, Models, NamedPools, Permission, Pin, PlanName, Pool, PoolIndex,
+    PoolName, Portal, Primary, RequestLimits, Residency, Route, SimilarPaths, TenantId, TenantMatch,
+    TrafficSplit, WrittenResidency,
 };
 
 /// The validated document of one tenant.
@@ -59,7 +60,7 @@ pub struct TenantSettings {
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
-    pub routes: Arc<[Route]>,
+    pub routes: Indexed<Route>,
     /// What `routes` mean for other spellings of their paths.
     pub similar_paths: SimilarPaths,
     /// `residency` and `routes` as they are written.
@@ -77,11 +78,11 @@ pub struct TenantSettings {
     pub pool_regions: RegionSet,
     /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules. The shared
     /// cells of its primary follow them.
-    pub named: Vec<NamedPools>,
+    pub named: Indexed<NamedPools>,
     /// Whether any of its pools has a `session_header` or an `affinity_cookie`.
     pub has_sessions: bool,
     /// The rules that select pools; the first match applies.
-    pub content: Arc<[ContentRule]>,
+    pub content: Indexed<ContentRule>,
     /// Whether responses may have the header `x-graticule-region`.
     pub expose_region: bool,
     /// Whether HTTP requests are redirected to HTTPS. If it is not set, they are for the hosts that have a certificate.
@@ -99,7 +100,7 @@ pub struct TenantSettings {
     /// The limits for each of its requests.
     pub limits: RequestLimits,
     /// Its budgets, ordered by name.
-    pub budgets: Arc<[Budget]>,
+    pub budgets: Indexed<Budget>,
     /// How much of client addresses may be recorded, where requests may be recorded at all.
     pub addresses: AddressMask,
     /// Its request policies, if it has any.
@@ -177,7 +178,7 @@ impl Tenant {
             listener: None,
             acme: true,
             residency: Residency::for_all_clients(permission),
-            routes: Arc::default(),
+            routes: Indexed::default(),
             similar_paths: SimilarPaths::default(),
             written_residency: WrittenResidency::default(),
             pins: Box::default(),
@@ -185,8 +186,8 @@ impl Tenant {
             shared_pool: None,
             weight: 1,
             pool_regions: RegionSet::EMPTY,
-            named: Vec::new(),
-            content: Arc::default(),
+            named: Indexed::default(),
+            content: Indexed::default(),
             expose_region: false,
             redirect_http: None,
             forward_http: None,
@@ -196,7 +197,7 @@ impl Tenant {
             is_interchangeable: false,
             primary: None,
             limits: RequestLimits::default(),
-            budgets: Arc::default(),
+            budgets: Indexed::default(),
             addresses: AddressMask::Network,
             gate: None,
             models: None,
@@ -281,7 +282,8 @@ impl Tenant {
 
     /// Returns whether a pool preserves the spelling of header names.
     pub fn preserves_header_case(&self) -> bool {
-        self.all_pools().any(|(_, pool)| pool.header_case == super::HeaderCase::Preserve)
+        self.pools.iter().any(|(_, pool)| pool.header_case == super::HeaderCase::Preserve)
+            || self.named.summary().is_some_and(|named| named.preserves_header_case)
     }
 
     /// Returns the rules for `path`: those of the longest matching route, otherwise the general ones. They are narrowed
@@ -338,11 +340,7 @@ impl Tenant {
 
     /// Returns the regions of its unnamed pools, or of its named ones if it [has only rules](Self::has_only_rules).
     pub fn backend_regions(&self) -> RegionSet {
-        if self.has_only_rules() {
-            self.named.iter().map(|named| named.regions).fold(RegionSet::EMPTY, RegionSet::union)
-        } else {
-            self.pool_regions
-        }
+        if self.has_only_rules() { self.named.regions() } else { self.pool_regions }
     }
 
     /// Returns the regions that have a pool or need none, and are permitted for some request.
@@ -350,19 +348,18 @@ impl Tenant {
         if self.models.is_some() || self.has_only_rules() && self.named.is_empty() {
             return self.permitted_regions();
         }
-        let pools = self.pool_indexes().map(|index| self.regions_of(index));
-        self.permitted_regions().intersection(pools.fold(RegionSet::EMPTY, RegionSet::union))
+        self.permitted_regions().intersection(self.pool_regions.union(self.named.regions()))
     }
 
     /// Returns the regions that are permitted for some request.
     pub fn permitted_regions(&self) -> RegionSet {
-        let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
-        rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union)
+        self.residency.reach().union(self.routes.summary().copied().unwrap_or_default())
     }
 
     /// Returns whether one of its pools in `region` has `wait_for_backends`.
     pub fn waits_for_backends_in(&self, region: RegionIndex) -> bool {
-        self.all_pools().any(|(of, pool)| *of == region && pool.wait_for_backends.is_some())
+        self.pool(region).is_some_and(|pool| pool.wait_for_backends.is_some())
+            || self.named.summary().is_some_and(|named| named.waiting.contains(region))
     }
 
     /// Returns the regions whose nodes charge one of its budgets; `None` if every edge does.
@@ -421,14 +418,17 @@ impl Tenant {
         }
         match self.gate.as_deref().and_then(|gate| gate.attested_rule(content.headers)) {
             Some(attested) => attested.0.map(usize::from),
-            None => self.content.iter().position(|rule| rule.condition.matches(content)),
+            None => {
+                let mut candidates = self.content.candidates(|search| search.add_content(content));
+                candidates.find_map(|(at, rule)| rule.condition.matches(content).then_some(at))
+            }
         }
     }
 
     /// Returns the name of the content rule of a request, if it has one.
     #[inline]
     pub fn rule_name(&self, content: &Content<'_>) -> Option<&str> {
-        if self.content.iter().all(|rule| rule.name.is_none()) {
+        if !self.content.summary()?.has_names {
             return None;
         }
         self.content.get(self.content_rule(content)?)?.name.as_deref()
@@ -450,18 +450,6 @@ impl Tenant {
         let rule = self.content_rule(content).and_then(|at| self.content.get(at));
         rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
     }
-}
-
-/// The pools with one name.
-#[derive(Debug, Clone)]
-pub struct NamedPools {
-    pub name: PoolName,
-    /// For those of a tenant, their name in [`Fleet::pools`](super::Fleet::pools) if it shares them with others.
-    pub shared: Option<PoolName>,
-    /// The pools, at most one for each region, ordered by region.
-    pub pools: Arc<[(RegionIndex, Pool)]>,
-    /// The regions with such a pool.
-    pub regions: RegionSet,
 }
 
 #[cfg(test)]

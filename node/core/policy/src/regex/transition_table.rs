@@ -82,6 +82,31 @@ impl TransitionTable {
         }
     }
 
+    /// Returns whole segments with which all matches begin, in lower case.
+    pub(super) fn leading_segments(&self) -> String {
+        let (mut text, mut whole_bytes, mut state) = (String::new(), 0, 0);
+        while state < DEAD && text.len() < LEADING_BYTES_MAX {
+            let all = (0..=u8::MAX).map(|byte| (byte.to_ascii_lowercase(), self.advance(state, &[byte])));
+            let mut steps = all.filter(|(_, next)| *next != DEAD);
+            let only = steps.next();
+            if steps.any(|other| Some(other) != only) {
+                break;
+            }
+            if only.is_none_or(|(byte, _)| byte == b'/') {
+                whole_bytes = text.len();
+            }
+            match only {
+                Some((byte, next)) if byte.is_ascii() && !self.accepts(state) => {
+                    text.push(byte.into());
+                    state = next;
+                }
+                _ => break,
+            }
+        }
+        text.truncate(whole_bytes);
+        text
+    }
+
     /// Returns a shortest match that continues `start` with the ASCII characters of `alphabet`.
     pub(super) fn shortest_match(&self, start: &str, alphabet: &[u8]) -> Option<String> {
         let mut seen = BTreeSet::new();
@@ -120,5 +145,6 @@ impl TransitionTable {
     }
 }
 
+const LEADING_BYTES_MAX: usize = 256;
 const DEAD: u16 = u16::MAX - 1;
 const MATCHED: u16 = u16::MAX;

@@ -12,6 +12,8 @@ use super::url_rewrite::UrlRewrite;
 use super::{AccessRule, Ask, Consumers, Gate, GateRoute, MatchedRoutes, POLICIES, RequestLimits, Respond};
 use crate::condition::{Content, ContentCondition};
 use crate::digest::Digest;
+use crate::gate::rule_replaces_key;
+use crate::index::{Candidates, Indexed, Key, Keyed};
 use crate::prefix_match::{PrefixMatch, matches_loosely};
 use crate::regex::Regex;
 
@@ -59,13 +61,38 @@ impl GateRule {
     }
 
     /// Returns whether some backends read `path` as one of its own.
-    fn resembles(&self, path: &str) -> bool {
+    pub(crate) fn resembles(&self, path: &str) -> bool {
         let prefix = &self.tables.path_prefix;
         let has_depth =
             || path.trim_end_matches('/').matches('/').count() == prefix.as_str().matches('/').count();
         PrefixMatch::of(prefix, path).is_some()
             && (self.condition.path.is_none() || has_depth())
             && self.caseless_regex.as_ref().is_none_or(|regex| matches_loosely(regex, path))
+    }
+}
+
+/// What any rule of a gate has.
+pub struct RuleSummary {
+    has_path_regex: bool,
+    pub(crate) replaces_idempotency_key: bool,
+}
+
+impl Keyed for GateRule {
+    type Summary = RuleSummary;
+
+    fn keys(&self) -> Vec<Key> {
+        let [exact, caseless] = [&self.condition.path_regex, &self.caseless_regex]
+            .map(|regex| regex.as_ref().map(Regex::leading_segments));
+        // A rule that restricts must also be found for the paths that it resembles.
+        let of_regex = if self.restricts() && caseless != exact { None } else { exact };
+        self.condition.keys().chain(of_regex.as_deref().and_then(Key::path)).collect()
+    }
+
+    fn summarize(all: &[Self]) -> RuleSummary {
+        RuleSummary {
+            has_path_regex: all.iter().any(|rule| rule.condition.path_regex.is_some()),
+            replaces_idempotency_key: all.iter().any(rule_replaces_key),
+        }
     }
 }
 
@@ -106,7 +133,7 @@ impl Gate {
         content: &Content<'_>,
         matched: &MatchedRoutes,
     ) -> bool {
-        if !sent_path.contains('%') || self.rules.iter().all(|rule| rule.condition.path_regex.is_none()) {
+        if !sent_path.contains('%') || self.rules.summary().is_none_or(|rules| !rules.has_path_regex) {
             return false;
         }
         let escaped = sent_path.replace("%2F", "%252F").replace("%2f", "%252F");
@@ -141,22 +168,23 @@ impl Gate {
 
     #[inline(never)]
     fn add_rules(&self, content: &Content<'_>, matched: &mut MatchedRoutes) {
+        let candidates = self.rules.candidates(|search| search.add_content(content));
         matched.rule = match self.attested_rule(content.headers) {
             Some(AttestedRule(position)) => position.map(RuleIndex),
-            None => self.preflight_rule(content).or_else(|| self.first_rule(content)),
+            None => self.preflight_rule(&candidates, content).or_else(|| first_rule(&candidates, content)),
         };
         let selected = self.rule(matched);
         // A rule that names a spelling itself is not bound by the rules for similar ones.
         let own_bytes = selected.map_or(0, |rule| rule.tables.path_prefix.as_str().len());
         let earlier = matched.rule.map_or(self.rules.len(), |RuleIndex(at)| at.into());
-        for (index, rule) in (0..).map(RuleIndex).zip(self.rules.iter().take(earlier)) {
+        for (at, rule) in candidates.take_while(|(at, _)| *at < earlier) {
             let bytes = rule.tables.path_prefix.as_str().len();
             if rule.restricts()
                 && (bytes > own_bytes || rule.caseless_regex.is_some())
                 && rule.resembles(content.path)
                 && rule.condition.matches_any_path(content)
             {
-                matched.similar_rules.push(index);
+                matched.similar_rules.push(RuleIndex(at as u16));
             }
         }
         // A rewrite must not lead around the restrictions of a route.
@@ -182,18 +210,17 @@ impl Gate {
         }
     }
 
-    fn first_rule(&self, content: &Content<'_>) -> Option<RuleIndex> {
-        // The number of rules is limited, so the position fits.
-        self.rules.iter().position(|rule| rule.condition.matches(content)).map(|at| RuleIndex(at as u16))
-    }
-
     /// Returns the rule of the request that a CORS preflight request announces, if that rule answers it.
-    fn preflight_rule(&self, content: &Content<'_>) -> Option<RuleIndex> {
+    fn preflight_rule(
+        &self,
+        candidates: &Candidates<'_, GateRule>,
+        content: &Content<'_>,
+    ) -> Option<RuleIndex> {
         if content.method != Method::OPTIONS || !content.headers.contains("origin") {
             return None;
         }
         let method = Method::from_bytes(content.headers.get("access-control-request-method")?).ok()?;
-        let index = self.first_rule(&Content { method: &method, ..*content })?;
+        let index = first_rule(candidates, &Content { method: &method, ..*content })?;
         self.rule_at(index)?.tables.cors.as_ref().map(|_| index)
     }
 
@@ -300,6 +327,11 @@ impl Gate {
     }
 }
 
+fn first_rule(candidates: &Candidates<'_, GateRule>, content: &Content<'_>) -> Option<RuleIndex> {
+    // The number of rules is limited, so the position fits.
+    candidates.clone().find(|(_, rule)| rule.condition.matches(content)).map(|(at, _)| RuleIndex(at as u16))
+}
+
 fn has_one_authorizer<'g>(tables: impl Iterator<Item = &'g GateRoute>) -> bool {
     let mut digests = tables.filter_map(|tables| tables.ask.as_ref()).map(|ask| ask.table.digest);
     digests.next().is_none_or(|first| digests.all(|other| other == first))
@@ -324,8 +356,8 @@ pub(super) fn explain(explanation: &mut Explanation<'_>) {
             consumers: Consumers::default(),
             redirect_host: None,
             general: rule.tables.clone(),
-            routes: Vec::new(),
-            rules: Vec::new(),
+            routes: Indexed::default(),
+            rules: Indexed::default(),
             rules_digest: gate.rules_digest,
             reserved_headers: Vec::new(),
             rule_claims: Vec::new(),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use graticule_node_atomics::BucketLevel;
 use graticule_node_base::{Reason, RegionSet};
 use graticule_node_policy::policy::{BudgetLimit, BudgetUnit, Counted, TenantIndex};
-use smallvec::SmallVec;
 
 use super::Budgets;
 use super::limiter::{Audience, Counter, Limiter};
@@ -42,10 +41,8 @@ impl Budgets {
     /// A rejected request uses none of them, unless another worker has just taken the last token of one.
     pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
         let limiters = self
-            .of(tenant)
-            .iter()
-            .filter(|limiter| limiter.budget.count != Counted::Refused && !limiter.budget.is_for_models());
-        self.admit_to(tenant, limiters, request)
+            .counting(tenant, request, |budget| budget.count != Counted::Refused && !budget.is_for_models());
+        self.admit_to(tenant, &limiters, request)
     }
 
     /// Charges a request that is refused for its credentials to the budgets that count such requests.
@@ -54,8 +51,8 @@ impl Budgets {
         tenant: TenantIndex,
         request: &BudgetRequest<'_>,
     ) -> Result<(), Exceeded<'_>> {
-        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count != Counted::Authorized);
-        self.admit_to(tenant, limiters, request).map(drop)
+        let limiters = self.counting(tenant, request, |budget| budget.count != Counted::Authorized);
+        self.admit_to(tenant, &limiters, request).map(drop)
     }
 
     /// Returns what is left of the budgets with `unit` that have admitted a request and are exposed to clients.
@@ -65,11 +62,10 @@ impl Budgets {
         unit: BudgetUnit,
         request: &BudgetRequest<'_>,
     ) -> impl Iterator<Item = Remaining<'b>> {
-        let exposed = self.of(tenant).iter().filter(move |limiter| {
-            let budget = &limiter.budget;
+        let exposed = self.counting(tenant, request, move |budget| {
             budget.expose && budget.unit == unit && !budget.shadow && budget.count != Counted::Refused
         });
-        exposed.filter(|limiter| request.is_counted_by(&limiter.budget)).map(|limiter| {
+        exposed.into_iter().map(|limiter| {
             let BucketLevel { tokens, next_token } = match &limiter.counter {
                 Counter::Buckets(buckets) => request.account(limiter, buckets).level(),
                 Counter::Leased(leased) => leased.bucket.level(request.now),
@@ -85,16 +81,14 @@ impl Budgets {
     fn admit_to<'b>(
         &self,
         tenant: TenantIndex,
-        limiters: impl Iterator<Item = &'b Arc<Limiter>>,
+        limiters: &[&'b Arc<Limiter>],
         request: &BudgetRequest<'_>,
     ) -> Result<Permits, Exceeded<'b>> {
-        let limiters: SmallVec<[&Arc<Limiter>; 8]> =
-            limiters.filter(|limiter| request.is_counted_by(&limiter.budget)).collect();
         if limiters.len() > 1 {
-            self.check_all(tenant, &limiters, request, |limiter| limiter.count(false))?;
+            self.check_all(tenant, limiters, request, |limiter| limiter.count(false))?;
         }
         let mut permits = Permits::new();
-        for limiter in limiters {
+        for &limiter in limiters {
             let taken = match &limiter.counter {
                 Counter::Buckets(buckets) => {
                     request.account(limiter, buckets).take(1, || self.audience(tenant, request))

@@ -12,7 +12,7 @@ use crossbeam_queue::SegQueue;
 use foldhash::quality::FixedState;
 use graticule_node_atomics::{Bucket, Moment, Quota};
 use graticule_node_base::RegionSet;
-use graticule_node_policy::policy::{Budget, BudgetLimit, Tenant};
+use graticule_node_policy::policy::{Budget, BudgetLimit, Indexed, Tenant};
 use siphasher::sip::SipHasher13;
 
 use super::clients::{ClientId, ClientTable, TenantUsage};
@@ -121,13 +121,13 @@ pub(super) struct Origin<'a> {
 /// A budget in the list that all tenants of a plan share.
 #[derive(Debug, Clone)]
 pub struct SharedBudget {
-    all: Arc<[Budget]>,
+    all: Indexed<Budget>,
     at: usize,
 }
 
 impl SharedBudget {
     pub(super) fn all(tenant: &Tenant) -> impl Iterator<Item = Self> {
-        (0..tenant.budgets.len()).map(|at| Self { all: Arc::clone(&tenant.budgets), at })
+        (0..tenant.budgets.len()).map(|at| Self { all: tenant.budgets.clone(), at })
     }
 }
 

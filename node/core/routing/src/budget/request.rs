@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use graticule_node_atomics::{Bucket, Moment};
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_policy::policy::{Budget, BudgetLimit, ClientCountry, ConsumerName, Content};
+use graticule_node_policy::policy::{Budget, BudgetLimit, ClientCountry, ConsumerName, Content, Tenant};
 use siphasher::sip::SipHasher13;
 
 use super::clients::ClientId;
@@ -53,6 +53,15 @@ impl<'a> BudgetRequest<'a> {
         budget.covers_client(self.consumer, self.address)
             && budget.covers_rule(self.rule)
             && budget.applies_to(&self.content, self.alternatives)
+    }
+
+    /// Returns the budgets of `tenant` that may count it, with their positions, in order.
+    #[inline]
+    pub(crate) fn candidates<'t>(
+        &self,
+        tenant: &'t Tenant,
+    ) -> impl Iterator<Item = (usize, &'t Budget)> + Clone + use<'t> {
+        tenant.budgets.for_request(&self.content, self.alternatives, self.rule, self.consumer)
     }
 
     /// Returns the request's bucket among the `buckets` of `limiter`.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use graticule_node_atomics::Moment;
-use graticule_node_policy::policy::TenantIndex;
-use smallvec::SmallVec;
+use graticule_node_policy::policy::{Budget, TenantIndex};
 
 use super::Budgets;
 use super::admission::Exceeded;
@@ -34,11 +33,7 @@ impl Budgets {
         tokens: u64,
     ) -> Result<Reservation, Exceeded<'_>> {
         let estimate = saturated(tokens);
-        let limiters: SmallVec<[&Arc<Limiter>; 8]> = self
-            .of(tenant)
-            .iter()
-            .filter(|limiter| limiter.budget.is_for_models() && request.is_counted_by(&limiter.budget))
-            .collect();
+        let limiters = self.counting(tenant, request, Budget::is_for_models);
         self.check_all(tenant, &limiters, request, |limiter| count(limiter, false, estimate))?;
         let audience = self.audience(tenant, request);
         let mut reservation =

@@ -117,7 +117,7 @@ impl Snapshot {
         let Some(name) = self.placement(tenant).and_then(|placement| placement.pool) else {
             return Cow::Borrowed(split);
         };
-        let cell = tenant.pool_indexes().find(|index| tenant.pool_name(*index) == Some(name));
+        let cell = tenant.named.index_of(name);
         // If the cell is missing, no other pool has the tenant's data.
         Cow::Owned(split.with_default(cell.unwrap_or(PoolIndex::NONE)))
     }

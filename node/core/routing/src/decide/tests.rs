@@ -302,7 +302,8 @@ fn client_without_known_country_is_refused_or_served_at_home_only_if_a_rule_depe
 fn route_has_its_own_rules() {
     let mut tenant = document("shop", &[&[1, 2]]);
     let residency = Residency { permission: permission(&[&[2]]), ..tenant.residency.clone() };
-    tenant.routes = [Route { path_prefix: PathPrefix::new("/health").unwrap(), residency }].into();
+    tenant.routes =
+        [Route { path_prefix: PathPrefix::new("/health").unwrap(), residency }].into_iter().collect();
     let snapshot = fleet_with(tenant, 0);
     let headers = Headers::new();
     let to = |path| decide(&snapshot, &Request { path, ..request("shop.example", &headers) }).decision;
@@ -559,8 +560,8 @@ mod content {
             },
             split,
         };
-        tenant.named = vec![named];
-        tenant.content = [rule].into();
+        tenant.named = [named].into_iter().collect();
+        tenant.content = [rule].into_iter().collect();
         tenant
     }
 

@@ -72,9 +72,11 @@ fn longest_match<'t>(tenant: &'t Tenant, request: &UpstreamRequest, path: &str) 
     let content = Content { method, path, query: target.query().unwrap_or_default(), headers };
     let rule =
         tenant.content_rule(&content).and_then(|at| tenant.content.get(at)).map(|rule| &rule.condition);
-    let with_policies = tenant.gate.iter().flat_map(|gate| &gate.routes).map(|route| &route.path_prefix);
+    let with_policies =
+        tenant.gate.iter().filter_map(|gate| gate.routes.get(gate.match_routes(path).exact.position()));
     with_policies
-        .chain(tenant.routes.iter().map(|route| &route.path_prefix))
+        .map(|route| &route.path_prefix)
+        .chain(tenant.routes.longest(path).map(|(_, route)| &route.path_prefix))
         .chain(rule.and_then(|rule| rule.path_prefix.as_ref()))
         .filter(|prefix| prefix.matches(path))
         .map(PathPrefix::as_path)

@@ -123,7 +123,11 @@ impl TokenAccount {
     ) -> Result<Self, QuotaStop> {
         let tenant = snapshot.policy.tenant(index).ok_or(QuotaStop::Refused(Reason::UnknownTenant))?;
         let quotas = EdgeQuotas {
-            quotas: snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| budget.is_for_models()),
+            quotas: snapshot
+                .budgets
+                .quotas
+                .for_request(index, tenant, request)
+                .filter(|(budget, _)| budget.is_for_models()),
             request,
             control: &gateway.shared.quotas,
             now_s: gateway.shared.time.now_s(&*gateway.world.clock),

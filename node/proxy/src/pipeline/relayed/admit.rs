@@ -107,8 +107,7 @@ pub(super) fn relayed(
     let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
     let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client, &edge.region)?;
-    let has_split = document.content.iter().any(|rule| rule.split.shares().len() > 1);
-    let content_rule = if has_split { document.content_rule(&content) } else { None };
+    let content_rule = if document.content.has_splits() { document.content_rule(&content) } else { None };
     let cache_duty = match &mut gate {
         Some(gate) => prepare_gate(gateway, &snapshot, gate, head, &content)?,
         None => None,

@@ -310,12 +310,10 @@ impl RelayedGate {
             return None;
         }
         let is_matched = |place: &CredentialPlace| {
-            let mut matched = tenant.content.iter().flat_map(|rule| &rule.condition.headers);
-            place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
+            place.kind == PlaceKind::KeyHeader && tenant.content.depends_on_header(&place.name)
         };
         let with_keys = tenant.gate.as_deref().filter(|gate| gate.consumers.places().iter().any(is_matched));
-        let needs_host = tenant.content.iter().any(|rule| rule.condition.host_labels.is_some());
-        (with_keys.is_some() || needs_host).then(|| {
+        (with_keys.is_some() || tenant.content.depends_on_host()).then(|| {
             let mut headers = head.headers.copy_with_room();
             headers.insert("host", head.authority.as_str());
             if let Some(gate) = with_keys {

@@ -133,7 +133,7 @@ impl TenantReader<'_> {
         let entries = own.as_table().unwrap_or_default();
         // It depends on the tenant's hosts, so no template covers it.
         shared_credentials::check_tenant(entries, &plan.text.entries, &diagnostics);
-        let plan_budgets = Arc::clone(&plan.specimen.budgets);
+        let plan_budgets = plan.specimen.budgets.clone();
         let origin =
             Origin { plan: Some(&plan.text), plan_budgets, plan_regexes: &plan.specimen.regexes, ..*origin };
         // No two tenants have the same consumers or their own routes.

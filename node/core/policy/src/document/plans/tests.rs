@@ -131,7 +131,7 @@ fn tenants_share_what_the_plan_has_compiled() {
     assert!(Arc::ptr_eq(&all.documents.tenants[0].body, &all.documents.tenants[1].body));
     assert!(Arc::ptr_eq(a.gate.as_ref().unwrap(), b.gate.as_ref().unwrap()));
     assert_eq!((b.id.as_str(), b.claims[0].to_string()), ("b", "host `b.app.example`".to_owned()));
-    assert!(Arc::ptr_eq(&a.budgets, &c.budgets));
+    assert_eq!(a.budgets.as_ptr(), c.budgets.as_ptr());
     assert_eq!([a, c].map(|tenant| tenant.gate.as_ref().unwrap().consumers.all().len()), [0, 1]);
 }
 

@@ -20,8 +20,8 @@ use super::{
 use crate::digest::Canonical;
 use crate::document::listed_credentials::ListedCredential;
 use crate::policy::{
-    AddressMask, Budget, Digest, FixedResponse, GateRoute, ListenerName, Mode, Pool, PoolName, RequestLimits,
-    SpillScope,
+    AddressMask, Budget, Digest, FixedResponse, GateRoute, Indexed, ListenerName, Mode, Pool, PoolName,
+    RequestLimits, SpillScope,
 };
 use crate::regex::Regex;
 use crate::rules::consumers::Consumer;
@@ -63,7 +63,7 @@ pub struct TenantBody {
     pub(in crate::document) spill: Option<SpillScope>,
     pub(in crate::document) primary: Option<Box<PrimaryDocument>>,
     pub(in crate::document) limits: RequestLimits,
-    pub(in crate::document) budgets: Arc<[Budget]>,
+    pub(in crate::document) budgets: Indexed<Budget>,
     /// Where each of `budgets` is written.
     pub(in crate::document) budget_locations: Box<[Location]>,
     /// Its values and top-ups. Only their effects are part of the digest.

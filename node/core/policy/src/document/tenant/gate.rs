@@ -88,8 +88,8 @@ pub(super) fn read(
         digest: written.digest(|node| reader.canonical(node)),
         consumers,
         general,
-        routes: read,
-        rules,
+        routes: read.into_iter().collect(),
+        rules: rules.into_iter().collect(),
         rules_digest,
     };
     route_checks::check(&gate, tenant, routes, &reader.tenant.hosts);

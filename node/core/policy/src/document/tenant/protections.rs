@@ -17,7 +17,7 @@ use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use super::TenantBody;
 use super::content::RuleTable;
 use super::gate::RouteTable;
-use crate::policy::{Consumers, Digest, TenantMatch};
+use crate::policy::{Consumers, Digest, Indexed, TenantMatch};
 use crate::rules::lifts::{UNCHECKED, is_lifted, protecting_keys};
 use crate::rules::route_policy::{Loss, Protection};
 use crate::rules::{Gate, GateRoute, POLICIES, Written};
@@ -230,8 +230,8 @@ fn gate_of(body: &TenantBody) -> &Gate {
         consumers: Consumers::default(),
         redirect_host: None,
         general: GateRoute::default(),
-        routes: Vec::new(),
-        rules: Vec::new(),
+        routes: Indexed::default(),
+        rules: Indexed::default(),
         rules_digest: Digest([0; 32]),
         reserved_headers: Vec::new(),
         rule_claims: Vec::new(),

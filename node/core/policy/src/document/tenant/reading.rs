@@ -22,8 +22,8 @@ use super::{
 };
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, ListenerName, Mode, OwnerName,
-    PlanName, PoolName, ProofDemand, RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Indexed, Life, ListenerName, Mode,
+    OwnerName, PlanName, PoolName, ProofDemand, RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
 };
 use crate::regex::{Regex, RegexReader};
 use crate::rules::shared::files::{Files, UsedFiles};
@@ -56,7 +56,7 @@ pub(in crate::document) struct Origin<'o> {
     /// See [`TenantBody::bound`].
     pub(in crate::document) bound: Option<&'o Arc<TenantDocument>>,
     /// The budgets of that plan, which it shares if it has the same.
-    pub(in crate::document) plan_budgets: Arc<[Budget]>,
+    pub(in crate::document) plan_budgets: Indexed<Budget>,
     /// The regular expressions of that plan, which it shares too.
     pub(in crate::document) plan_regexes: &'o [Regex],
     /// The life that its comment names.
@@ -213,9 +213,9 @@ pub(in crate::document) fn is_identity(key: &str) -> bool {
     matches!(key, "id" | "version" | "match" | "domains" | "proofs" | "owner" | "metadata" | "portal_epoch")
 }
 
-fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc<[Budget]> {
+fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Indexed<Budget>) -> Indexed<Budget> {
     if budgets.iter().map(|budget| &budget.value).eq(of_plan.iter()) {
-        return Arc::clone(of_plan);
+        return of_plan.clone();
     }
     budgets.into_iter().map(|budget| budget.value).collect()
 }

@@ -3,7 +3,7 @@
 use graticule_node_atomics::{Moment, Refill};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
-use graticule_node_policy::policy::Content;
+use graticule_node_policy::policy::{Budget, Content};
 use proptest::prelude::*;
 
 use super::*;
@@ -165,10 +165,36 @@ fn shadow_concurrency_limit_counts_the_excess_and_returns_to_zero() {
 }
 
 #[test]
+fn request_finds_its_limiters_and_quotas_among_many_in_their_order() {
+    let limits = ["rate = '5/s'", "rate = '5/s', per = 'address'", "quota = '5/day'", "in_flight_max = 5"];
+    let prefixes = ["/", "/a", "/a/b", "/b", "/A.json"];
+    let written =
+        (0..40).map(|at| format!("b{at} = {{ {}, path_prefix = '{}' }}", limits[at % 4], prefixes[at % 5]));
+    let policy = policy_with_budgets(&written.collect::<Vec<_>>().join(", "));
+    let (budgets, tenant) = (Budgets::new(&policy, 1), &policy.tenants[0]);
+    for (target, count) in [("/c", 8), ("/a", 16), ("/a.JSON", 24), ("/A/b/c", 24), ("/b/../a", 24)] {
+        Call { target, ..Call::default() }.with_request(|index, request| {
+            let all = budgets.of(index).iter().filter(|limiter| request.is_counted_by(&limiter.budget));
+            let limiters = budgets.counting(index, request, |_| true);
+            assert!(limiters.iter().map(|it| &it.key).eq(all.map(|it| &it.key)), "{target}");
+            let counts = |(budget, _): &(&Budget, _)| request.is_counted_by(budget);
+            let all = budgets.quotas.of(index, tenant).filter(counts);
+            let quotas: Vec<_> = budgets.quotas.for_request(index, tenant, request).filter(counts).collect();
+            assert!(
+                quotas.iter().map(|(_, it)| &it.common.name).eq(all.map(|(_, it)| &it.common.name)),
+                "{target}"
+            );
+            assert_eq!(limiters.len() + quotas.len(), count, "{target}");
+        });
+    }
+}
+
+#[test]
 fn budget_of_a_consumer_counts_no_other_requests() {
     let mut policy = policy_with_budgets("plan = { rate = '2/s' }");
-    Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).budgets)[0].consumer =
-        Some("partner".parse().unwrap());
+    let tenant = Arc::make_mut(&mut policy.tenants[0]);
+    let budget = Budget { consumer: Some("partner".parse().unwrap()), ..tenant.budgets[0].clone() };
+    tenant.budgets = [budget].into_iter().collect();
     let budgets = Budgets::new(&policy, 1);
     let admitted = |consumer| Call { consumer, ..Call::default() }.admitted_of_ten(&budgets);
     assert_eq!([None, Some("other"), Some("partner"), None].map(admitted), [10, 10, 2, 10]);

@@ -10,7 +10,7 @@ use super::*;
 fn with_route() -> Tenant {
     let mut tenant = document("shop", &[&[0, 1]]);
     let residency = Residency { permission: permission(&[&[1]]), ..tenant.residency.clone() };
-    tenant.routes = [Route { path_prefix: PathPrefix::new("/eu").unwrap(), residency }].into();
+    tenant.routes = [Route { path_prefix: PathPrefix::new("/eu").unwrap(), residency }].into_iter().collect();
     tenant
 }
 
@@ -53,7 +53,8 @@ fn ambiguous_path_cannot_bypass_residency_rules() {
 #[test]
 fn ambiguous_path_is_accepted_if_routes_have_equal_rules() {
     let mut tenant = with_route();
-    Arc::make_mut(&mut tenant.routes)[0].residency = tenant.residency.clone();
+    let route = Route { residency: tenant.residency.clone(), ..tenant.routes[0].clone() };
+    tenant.routes = [route].into_iter().collect();
     assert_eq!(decide_path(&fleet_with(tenant, 0), "shop.example", "/eu;v=1/a"), LOCAL);
 }
 
@@ -66,7 +67,8 @@ fn ambiguous_path_is_refused_if_readings_select_different_pools() {
         condition: ContentCondition { path_prefix: PathPrefix::new("/api"), ..ContentCondition::default() },
         split: TrafficSplit::all_to(PoolIndex(1)),
     }]
-    .into();
+    .into_iter()
+    .collect();
     let snapshot = fleet_with(tenant, 0);
     assert_eq!(decide_path(&snapshot, "shop.example", "/api;v=1"), Decision::Refuse(Reason::BadRequest));
     assert_eq!(decide_path(&snapshot, "shop.example", "/apis;v=1"), LOCAL);
