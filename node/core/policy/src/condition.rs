@@ -196,17 +196,10 @@ impl From<HeaderMatch> for HeaderCondition {
 
 impl CookieMatch {
     fn matches(&self, headers: &Headers) -> bool {
-        let expected = (self.name.as_bytes(), self.value.as_bytes());
-        headers.cookie_pairs().filter_map(split_cookie).any(|cookie| cookie == expected)
-    }
-}
-
-/// Returns the name and the value, without quotes, as conditions compare them: with any spaces around the `=`.
-pub(crate) fn split_cookie(pair: &[u8]) -> Option<(&[u8], &[u8])> {
-    let pair = pair.trim_ascii();
-    let (name, rest) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-    match &rest[1..] {
-        [b'"', value @ .., b'"'] | value => Some((name, value)),
+        headers.cookie_pairs().any(|cookie| match cookie.trim_ascii().strip_prefix(self.name.as_bytes()) {
+            Some([b'=', b'"', value @ .., b'"'] | [b'=', value @ ..]) => value == self.value.as_bytes(),
+            _ => false,
+        })
     }
 }
 

@@ -23,6 +23,9 @@ pub trait Keyed: Sized {
     /// What requests need to know about the whole list.
     type Summary;
 
+    /// Testing so few items takes no longer than a search.
+    const UNINDEXED_MAX: usize = 4;
+
     /// Returns keys that every request which matches the item has. Without any, the item is always a candidate.
     fn keys(&self) -> Vec<Key>;
 
@@ -68,7 +71,11 @@ impl<T: Keyed> FromIterator<T> for Indexed<T> {
         if items.is_empty() {
             return Self(None);
         }
-        let table = (items.len() > UNINDEXED_MAX).then(|| Box::new(Table::new(items.iter().map(T::keys))));
+        let keys: Vec<_> = items.iter().map(T::keys).collect();
+        // Without an index, each of these would parse the cookies or the query again.
+        let parsing = keys.iter().flatten().filter(|key| matches!(key.kind, Kind::Cookie | Kind::Query));
+        let table =
+            (items.len() > T::UNINDEXED_MAX || parsing.count() > 1).then(|| Box::new(Table::new(&keys)));
         Self(Some(Arc::new(List { summary: T::summarize(&items), items, table })))
     }
 }
@@ -116,9 +123,6 @@ impl<'l, T> Iterator for Candidates<'l, T> {
         Some((at, self.items.get(at)?))
     }
 }
-
-/// Testing so few items takes no longer than a search.
-const UNINDEXED_MAX: usize = 4;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -30,6 +30,7 @@ pub struct Regex(Arc<Compiled>);
 struct Compiled {
     source: Box<str>,
     table: TransitionTable,
+    leading_segments: Box<str>,
     /// What it takes of its tenant's [`BYTES_MAX`].
     charged_bytes: usize,
 }
@@ -82,8 +83,8 @@ impl Regex {
     }
 
     /// Returns whole segments with which all matching paths begin, in lower case: `/a` for `^/a/b+`.
-    pub(crate) fn leading_segments(&self) -> String {
-        self.0.table.leading_segments()
+    pub(crate) fn leading_segments(&self) -> &str {
+        &self.0.leading_segments
     }
 
     /// Returns a shortest match that continues `start` with letters, digits and `punctuation`.
@@ -101,7 +102,8 @@ impl Regex {
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| RegexError::TooComplex)?;
         let table = TransitionTable::of(&dfa, bytes_max / weight).ok_or(RegexError::TooComplex)?;
         let charged_bytes = table.bytes() * weight;
-        Ok(Self(Arc::new(Compiled { source: source.into(), table, charged_bytes })))
+        let leading_segments = table.leading_segments().into();
+        Ok(Self(Arc::new(Compiled { source: source.into(), table, leading_segments, charged_bytes })))
     }
 }
 

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use strum::EnumCount;
 
 use super::{Key, Kind};
-use crate::condition::{Content, decoded, parameters, split_cookie};
+use crate::condition::{Content, decoded, parameters};
 use crate::prefix_match::visit_prefix_hashes;
 
 pub(super) type Positions = SmallVec<[u32; 8]>;
@@ -31,14 +31,13 @@ pub(crate) struct Search<'t> {
 
 impl Table {
     /// Files each item under that of its keys which the fewest others have, so it has at most one entry.
-    pub(super) fn new(items: impl Iterator<Item = Vec<Key>>) -> Self {
-        let items: Vec<_> = items.collect();
+    pub(super) fn new(items: &[Vec<Key>]) -> Self {
         let mut counts = BTreeMap::<u64, usize>::new();
         for key in items.iter().flatten() {
             *counts.entry(key.hash).or_default() += 1;
         }
         let mut table = Self { entries: Vec::with_capacity(items.len()), ..Self::default() };
-        for (position, keys) in (0..).zip(&items) {
+        for (position, keys) in (0..).zip(items) {
             let Some(key) = keys.iter().min_by_key(|key| counts.get(&key.hash)) else {
                 table.unfiled.push(position);
                 continue;
@@ -113,6 +112,15 @@ impl Search<'_> {
 
     fn sizes(&self, kind: Kind) -> u64 {
         self.table.sizes[kind as usize]
+    }
+}
+
+/// Returns the name and the value, without quotes, as conditions compare them: with any spaces around the `=`.
+fn split_cookie(pair: &[u8]) -> Option<(&[u8], &[u8])> {
+    let pair = pair.trim_ascii();
+    let (name, rest) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+    match &rest[1..] {
+        [b'"', value @ .., b'"'] | value => Some((name, value)),
     }
 }
 

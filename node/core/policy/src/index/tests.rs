@@ -186,7 +186,7 @@ proptest! {
     #[test]
     fn gate_finds_the_routes_and_rules_that_a_linear_search_finds(
         prefixes in vec(prefix(), 5..30),
-        rules in vec(rule(), 5..40),
+        rules in vec(rule(), 17..40),
         requests in vec(request(), 30),
     ) {
         let route = |path_prefix| GateRoute { path_prefix, ..GateRoute::default() };
@@ -207,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn tenant_selects_the_first_rule_that_matches(rules in vec(rule(), 5..40), requests in vec(request(), 30)) {
+    fn tenant_selects_the_first_rule_that_matches(rules in vec(rule(), 17..40), requests in vec(request(), 30)) {
         let mut tenant = Tenant::of("a".parse().unwrap(), crate::policy::Permission::new([]));
         let split = TrafficSplit::UNNAMED;
         let content_rule = |rule: &GateRule| {

@@ -31,9 +31,12 @@ pub struct ContentSummary {
 impl Keyed for ContentRule {
     type Summary = ContentSummary;
 
+    /// Rules compare only one spelling of a path, which is quick.
+    const UNINDEXED_MAX: usize = 16;
+
     fn keys(&self) -> Vec<Key> {
         let of_regex =
-            self.condition.path_regex.as_ref().and_then(|regex| Key::path(&regex.leading_segments()));
+            self.condition.path_regex.as_ref().and_then(|regex| Key::path(regex.leading_segments()));
         self.condition.keys().chain(of_regex).collect()
     }
 

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
     use crate::document::testing::{loaded, tenant};
     use crate::index::tests::{prefix, readings, sent_path};
-    use crate::policy::{Policy, Receive};
+    use crate::policy::{Policy, Receive, Receiving};
 
     fn policy(general: &str, routes: &[(&str, &str)]) -> Policy {
         let routes = routes.iter().map(|(prefix, places)| {
@@ -228,6 +228,18 @@ mod tests {
     fn route_for_the_root_takes_the_place_of_the_general_rules() {
         let policy = policy("'country:US'", &[("/", "'set:EU'"), ("/a", "'country:DE'")]);
         assert_eq!(["/A", "/b"].map(|path| regions(&policy, path)), ["de", "de fr"]);
+    }
+
+    #[test]
+    fn every_kind_of_rules_among_repeated_ones_narrows_where_a_tenant_is_received() {
+        let (wide, narrow) = ("'set:EU', 'country:CH'", "'country:DE', 'country:US'");
+        let routes = [("/aaa", wide), ("/bb", wide), ("/c", narrow), ("/d", wide)].map(|(prefix, places)| {
+            format!("\n[[route]]\npath_prefix = '{prefix}'\nresidency.allow = [{places}]")
+        });
+        let policy = loaded(&[tenant("a", &format!("allow = ['any']{}", routes.concat()))]).policy;
+        let germany = policy.fleet.region_by_name(&"de".parse().unwrap()).unwrap();
+        let regions = Receiving::of(&policy.tenants[0]).unwrap().key_regions();
+        assert_eq!(regions.iter().collect::<Vec<_>>(), [germany]);
     }
 
     #[test]

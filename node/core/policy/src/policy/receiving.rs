@@ -118,7 +118,8 @@ impl<'t> Receiving<'t> {
 
     fn rules(self) -> impl Iterator<Item = &'t Residency> {
         let Self { tenant, widest } = self;
-        let all = tenant.routes.iter().map(|route| &route.residency).chain([&tenant.residency]);
+        let distinct = tenant.routes.summary().map_or(&[][..], |routes| &routes.distinct);
+        let all = distinct.iter().map(move |at| &tenant.routes[*at].residency).chain([&tenant.residency]);
         all.filter(move |rules| rules.receive >= widest)
     }
 }

@@ -37,16 +37,27 @@ impl Route {
     }
 }
 
-impl Keyed for Route {
+/// What the routes of a tenant have together.
+pub struct RouteSummary {
     /// The regions that some route permits.
-    type Summary = RegionSet;
+    pub(super) reach: RegionSet,
+    /// The positions of the routes whose rules no earlier one has. Many paths usually share a few rules.
+    pub(super) distinct: Box<[usize]>,
+}
+
+impl Keyed for Route {
+    type Summary = RouteSummary;
 
     fn keys(&self) -> Vec<Key> {
         Key::path(self.path_prefix.as_str()).into_iter().collect()
     }
 
-    fn summarize(all: &[Self]) -> RegionSet {
-        all.iter().map(|route| route.residency.reach()).fold(RegionSet::EMPTY, RegionSet::union)
+    fn summarize(all: &[Self]) -> RouteSummary {
+        let is_first = |at: &usize| all[..*at].iter().all(|earlier| earlier.residency != all[*at].residency);
+        RouteSummary {
+            reach: all.iter().map(|route| route.residency.reach()).fold(RegionSet::EMPTY, RegionSet::union),
+            distinct: (0..all.len()).filter(is_first).collect(),
+        }
     }
 }
 

@@ -353,7 +353,7 @@ impl Tenant {
 
     /// Returns the regions that are permitted for some request.
     pub fn permitted_regions(&self) -> RegionSet {
-        self.residency.reach().union(self.routes.summary().copied().unwrap_or_default())
+        self.residency.reach().union(self.routes.summary().map_or(RegionSet::EMPTY, |routes| routes.reach))
     }
 
     /// Returns whether one of its pools in `region` has `wait_for_backends`.

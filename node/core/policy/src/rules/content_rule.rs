@@ -14,6 +14,7 @@ use crate::condition::{Content, ContentCondition};
 use crate::digest::Digest;
 use crate::gate::rule_replaces_key;
 use crate::index::{Candidates, Indexed, Key, Keyed};
+use crate::policy::ContentRule;
 use crate::prefix_match::{PrefixMatch, matches_loosely};
 use crate::regex::Regex;
 
@@ -80,12 +81,14 @@ pub struct RuleSummary {
 impl Keyed for GateRule {
     type Summary = RuleSummary;
 
+    const UNINDEXED_MAX: usize = ContentRule::UNINDEXED_MAX;
+
     fn keys(&self) -> Vec<Key> {
         let [exact, caseless] = [&self.condition.path_regex, &self.caseless_regex]
             .map(|regex| regex.as_ref().map(Regex::leading_segments));
         // A rule that restricts must also be found for the paths that it resembles.
         let of_regex = if self.restricts() && caseless != exact { None } else { exact };
-        self.condition.keys().chain(of_regex.as_deref().and_then(Key::path)).collect()
+        self.condition.keys().chain(of_regex.and_then(Key::path)).collect()
     }
 
     fn summarize(all: &[Self]) -> RuleSummary {
