@@ -30,6 +30,7 @@ pub struct Regex(Arc<Compiled>);
 struct Compiled {
     source: Box<str>,
     table: TransitionTable,
+    leading_segments: Box<str>,
     /// What it takes of its tenant's [`BYTES_MAX`].
     charged_bytes: usize,
 }
@@ -81,13 +82,18 @@ impl Regex {
         self.0.table.matches_after(prefix.as_bytes())
     }
 
+    /// Returns whole segments with which all matching paths begin, in lower case: `/a` for `^/a/b+`.
+    pub(crate) fn leading_segments(&self) -> &str {
+        &self.0.leading_segments
+    }
+
     /// Returns a shortest match that continues `start` with letters, digits and `punctuation`.
     pub(crate) fn example(&self, start: &str, punctuation: &[u8]) -> Option<String> {
         let alphabet = (b'a'..=b'z').chain(b'0'..=b'9').chain(b'A'..=b'Z').chain(punctuation.iter().copied());
         self.0.table.shortest_match(start, &alphabet.collect::<Vec<_>>())
     }
 
-    fn compile(source: &str, bytes_max: usize) -> Result<Self, RegexError> {
+    pub(crate) fn compile(source: &str, bytes_max: usize) -> Result<Self, RegexError> {
         let nfa = nfa(source, WhichCaptures::None)?;
         // Computing one transition can visit all states of the NFA, so the weight bounds the time to compile.
         let weight = 1 + nfa.states().iter().map(steps).sum::<usize>() / STEPS_PER_WEIGHT;
@@ -96,7 +102,8 @@ impl Regex {
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| RegexError::TooComplex)?;
         let table = TransitionTable::of(&dfa, bytes_max / weight).ok_or(RegexError::TooComplex)?;
         let charged_bytes = table.bytes() * weight;
-        Ok(Self(Arc::new(Compiled { source: source.into(), table, charged_bytes })))
+        let leading_segments = table.leading_segments().into();
+        Ok(Self(Arc::new(Compiled { source: source.into(), table, leading_segments, charged_bytes })))
     }
 }
 

@@ -5,6 +5,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{ProviderName, Venue};
+use crate::index::{Key, Keyed};
 use crate::prefix_match::{PrefixMatch, depth};
 
 /// Where a tenant's requests may be served, recorded and received.
@@ -33,6 +34,30 @@ impl Route {
     pub fn is_below(&self, prefix: &PathPrefix) -> bool {
         depth(&self.path_prefix) > depth(prefix)
             && PrefixMatch::of(prefix, self.path_prefix.as_str()).is_some()
+    }
+}
+
+/// What the routes of a tenant have together.
+pub struct RouteSummary {
+    /// The regions that some route permits.
+    pub(super) reach: RegionSet,
+    /// The positions of the routes whose rules no earlier one has. Many paths usually share a few rules.
+    pub(super) distinct: Box<[usize]>,
+}
+
+impl Keyed for Route {
+    type Summary = RouteSummary;
+
+    fn keys(&self) -> Vec<Key> {
+        Key::path(self.path_prefix.as_str()).into_iter().collect()
+    }
+
+    fn summarize(all: &[Self]) -> RouteSummary {
+        let is_first = |at: &usize| all[..*at].iter().all(|earlier| earlier.residency != all[*at].residency);
+        RouteSummary {
+            reach: all.iter().map(|route| route.residency.reach()).fold(RegionSet::EMPTY, RegionSet::union),
+            distinct: (0..all.len()).filter(is_first).collect(),
+        }
     }
 }
 
