@@ -29,7 +29,7 @@ pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
             input_tokens: read(&meter.input_tokens),
             output_tokens: read(&meter.output_tokens),
             cost: Some(read(&meter.cost)).filter(|cost| *cost > 0).map(|cost| Cost(cost).to_string()),
-            streams: meter.first_token_counts.iter().map(read).sum(),
+            streams: read(&meter.streams),
             first_token_sum_ms: read(&meter.first_token_sum_us) as f64 / 1e3,
             last_failure: meter.last_failure.load().as_deref().map(|(_, cause)| cause.clone()),
         });

@@ -29,15 +29,24 @@ pub struct ModelMeter {
     pub output_tokens: AtomicU64,
     /// In the unit of [`Cost`].
     pub cost: AtomicU64,
-    /// The number of streams in each bucket, and of those above the last bound.
-    pub first_token_counts: [AtomicU64; Self::FIRST_TOKEN_BOUNDS_MS.len() + 1],
+    /// The streams that have had a first token.
+    pub streams: AtomicU64,
     pub first_token_sum_us: AtomicU64,
+    /// Shared by all meters of the target, so that it does not fall when a tenant is erased.
+    pub(crate) first_tokens: Arc<FirstTokenHistogram>,
     /// In this node's words, because those of a provider may quote the prompt or the key.
     pub last_failure: ArcSwapOption<(Moment, String)>,
     /// The failures since the last answer.
     streak: AtomicU64,
     /// When the rest ends that the last attempt has begun, in microseconds; 0 if it has begun none.
     rest_end_us: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct FirstTokenHistogram {
+    /// The number of streams in each bucket, and of those above the last bound.
+    pub(crate) counts: [AtomicU64; ModelMeter::FIRST_TOKEN_BOUNDS_MS.len() + 1],
+    pub(crate) sum_us: AtomicU64,
 }
 
 impl ModelMeters {
@@ -55,7 +64,10 @@ impl ModelMeters {
             let mut meter = Arc::default();
             self.0.rcu(|meters| {
                 let mut meters = BTreeMap::clone(meters);
-                meter = Arc::clone(meters.entry(key.clone()).or_default());
+                let sibling = meters.iter().find(|((_, target), _)| *target == key.1);
+                let first_tokens = sibling.map_or_default(|(_, meter)| Arc::clone(&meter.first_tokens));
+                let new = || Arc::new(ModelMeter { first_tokens, ..ModelMeter::default() });
+                meter = Arc::clone(meters.entry(key.clone()).or_insert_with(new));
                 meters
             });
             meter
@@ -153,7 +165,9 @@ impl ModelMeter {
     pub fn count_first_token(&self, after: Duration) {
         let bucket =
             Self::FIRST_TOKEN_BOUNDS_MS.partition_point(|bound| Duration::from_millis(*bound) < after);
-        add(&self.first_token_counts[bucket], 1);
+        add(&self.first_tokens.counts[bucket], 1);
+        add(&self.first_tokens.sum_us, after.as_micros() as u64);
+        add(&self.streams, 1);
         add(&self.first_token_sum_us, after.as_micros() as u64);
     }
 }
@@ -196,6 +210,20 @@ mod tests {
         assert_eq!(meter.resting(until), None);
         meter.count_request();
         assert_eq!(meter.resting(now), None);
+    }
+
+    #[test]
+    fn first_token_histogram_does_not_fall_after_an_erasure() {
+        let meters = ModelMeters::default();
+        let target = ModelTarget { provider: "p".parse().unwrap(), model: "m".into() };
+        let meter_of = |id: &str| meters.get(&id.parse().unwrap(), &target);
+        for id in ["acme", "acme", "beta"] {
+            meter_of(id).count_first_token(Duration::ZERO);
+        }
+        meters.forget(|id| id.as_str() == "acme");
+        let meter = meter_of("beta");
+        let counts = [&meter.first_tokens.counts[0], &meter.streams];
+        assert_eq!(counts.map(|count| count.load(Ordering::Relaxed)), [3, 1]);
     }
 
     #[test]

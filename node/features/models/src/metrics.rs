@@ -28,11 +28,9 @@ pub fn write(meters: &ModelMeters, policy: &Policy, series: &TenantSeries, page:
     let empty = ([0; ModelMeter::FIRST_TOKEN_BOUNDS_MS.len() + 1], 0);
     let mut by_target: BTreeMap<_, _> = configured.into_iter().map(|(_, target)| (target, empty)).collect();
     meters.for_each(|_, target, meter| {
-        let (counts, sum_us) = by_target.entry(target.clone()).or_insert(empty);
-        for (count, more) in counts.iter_mut().zip(&meter.first_token_counts) {
-            *count += more.load(Ordering::Relaxed);
-        }
-        *sum_us += meter.first_token_sum_us.load(Ordering::Relaxed);
+        let histogram = &meter.first_tokens;
+        let counts = histogram.counts.each_ref().map(|count| count.load(Ordering::Relaxed));
+        by_target.insert(target.clone(), (counts, histogram.sum_us.load(Ordering::Relaxed)));
     });
     page.family(
         "graticule_model_first_token_seconds",

@@ -24,8 +24,6 @@ enum Continuity {
     Restarted,
     /// Its counter goes on while the tenant has no label, or while a new label shows zeros.
     Hidden,
-    /// It is a sum over tenants, and has lost the part of one that was erased.
-    Reduced,
 }
 
 impl Deltas {
@@ -50,10 +48,10 @@ impl Deltas {
             let series = point.series();
             let continuity = Continuity::of(&point);
             let replaced = self.baselines_of(continuity).insert(series, point.as_baseline(now));
-            match replaced.or_else(|| earlier.get(&series).cloned()) {
-                Some(baseline) if !point.is_below(&baseline) => point.baseline = baseline,
-                Some(_) if continuity == Continuity::Reduced => continue,
-                _ => {}
+            if let Some(baseline) = replaced.or_else(|| earlier.get(&series).cloned())
+                && !point.is_below(&baseline)
+            {
+                point.baseline = baseline;
             }
             if point.has_grown() {
                 points.push(point);
@@ -80,7 +78,7 @@ impl Deltas {
 impl Continuity {
     fn of(point: &Point<'_>) -> Self {
         match point.name() {
-            "graticule_model_first_token_seconds" => Self::Reduced,
+            "graticule_model_first_token_seconds" => Self::Restarted,
             name if HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => Self::Hidden,
             _ => Self::Restarted,
         }
