@@ -57,9 +57,14 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     });
     findings.extend(local::keys_outside(state.peers.region.as_str(), &keys.collect::<Vec<_>>()));
     let directory = state.documents.path.join("").display().to_string();
-    findings.extend(
-        responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
-    );
+    let provider_keys = state.shared.models.keys.table();
+    for mut reload in responses::reloads(state) {
+        // The key of a provider has a problem of its own.
+        let key_errors = reload.errors.extract_if(.., |error| provider_keys.explains(error)).count();
+        if key_errors == 0 || !reload.errors.is_empty() {
+            findings.extend(local::refused_files(&reload, &directory));
+        }
+    }
     let lacks_history = state.history.as_ref().is_some_and(|history| history.state().catalogue.index() == 0);
     if lacks_history && snapshot.policy.tenants.is_empty() {
         findings.push(local::missing_history(state.peers.node.as_str(), state.peers.region.as_str()));
@@ -83,7 +88,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         state.clock.now(),
     ));
     findings.extend(models::key_findings(
-        &state.shared.models.keys.table(),
+        &provider_keys,
         &snapshot.policy,
         snapshot.here.region,
         state.peers.region.as_str(),

@@ -34,7 +34,9 @@ class Keys(ScriptedCase):
             cause = f"{file}: expected one line of ASCII text (at"
             found = eventually(file, lambda cause=cause: [each for each in self.problems("garbled") if cause in each["cause"]])
             self.assertEqual((found[0]["severity"], found[0].get("tenants", [])), ("warning", tenants))
-        self.assertNotIn("hunter2", self.edge.get("/v1/problems"))
+        self.assertNotRegex(self.edge.get("/v1/problems"), "hunter2|files-refused")
+        self.write("secrets/providers/garbled", '"hunter2"\n')
+        eventually("quotes are named", lambda: any("the key is in quotes" in each["cause"] for each in self.problems("garbled")))
         for file in files:
             self.write(f"secrets/{file}", "sk-good")
         eventually("the repair ends it", lambda: not self.problems("garbled"))

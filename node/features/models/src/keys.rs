@@ -131,6 +131,11 @@ impl KeyTable {
         self.errors.get(&(provider.key_tag, owner.cloned())).cloned().or_else(|| key.as_ref()?.failure())
     }
 
+    /// Returns whether an error of a reload is about one of the unusable files.
+    pub fn explains(&self, reload_error: &str) -> bool {
+        self.errors.values().any(|cause| reload_error.ends_with(cause.as_str()))
+    }
+
     fn find(&self, tenant: &TenantId, provider: &Provider) -> Option<&Key> {
         let own = self.tenants.get(tenant).and_then(|keys| keys.get(&provider.key_tag));
         own.or_else(|| self.platform.get(&provider.key_tag))?.as_ref()
@@ -148,10 +153,9 @@ impl Key {
         let text = text.trim();
         let described = if text.starts_with('{') {
             describe(text, provider.cloud.as_ref().ok_or(KeyFileError::NoCloud)?, owner.is_some())?
-        } else if !text.is_empty() && text.is_ascii() && HeaderValue::from_str(text).is_ok() {
-            Described::Fixed(Secret { text: text.into(), kind: SecretKind::Key })
         } else {
-            return Err(KeyFileError::NotALine);
+            check_plain_key(text)?;
+            Described::Fixed(Secret { text: text.into(), kind: SecretKind::Key })
         };
         Ok(match described {
             Described::Fixed(secret) => (Self { id, source: Source::Fixed(Arc::new(secret)) }, None),
@@ -229,6 +233,24 @@ impl Hash for Credential {
     }
 }
 
+/// Names what people copy together with a key, for which the provider would only say that the key is wrong.
+fn check_plain_key(text: &str) -> Result<(), KeyFileError> {
+    // Base64 has `=` only at its end.
+    let is_assignment = text.trim_end_matches('=').split_once('=').is_some_and(|(name, _)| {
+        let name = name.trim_start_matches("export ").trim_end();
+        name.contains('_') && name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    });
+    if text.starts_with(['"', '\'', '`', '\u{2018}', '\u{201c}', '\u{201e}']) {
+        Err(KeyFileError::Quoted)
+    } else if is_assignment {
+        Err(KeyFileError::Assignment)
+    } else if text.is_empty() || !text.is_ascii() || HeaderValue::from_str(text).is_err() {
+        Err(KeyFileError::NotALine)
+    } else {
+        Ok(())
+    }
+}
+
 fn id_of(text: &str) -> u64 {
     sip_hash(text.trim())
 }
@@ -236,3 +258,25 @@ fn id_of(text: &str) -> u64 {
 const PENDING: &str = "the token service has not responded yet";
 /// The next target waits meanwhile.
 const FIRST_TOKEN_WAIT_MAX: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_and_variables_around_a_key_are_named() {
+        for (text, expected) in [
+            ("sk-a", Ok(())),
+            ("A_B==", Ok(())),
+            ("Token token=\"a\"", Ok(())),
+            ("\"sk-a\"", Err(KeyFileError::Quoted)),
+            ("'sk-a'", Err(KeyFileError::Quoted)),
+            ("“sk-a”", Err(KeyFileError::Quoted)),
+            ("OPENAI_API_KEY=sk-a", Err(KeyFileError::Assignment)),
+            ("export API_KEY=\"sk-a\"", Err(KeyFileError::Assignment)),
+            ("sk-a\nsk-b", Err(KeyFileError::NotALine)),
+        ] {
+            assert_eq!(check_plain_key(text), expected, "{text}");
+        }
+    }
+}

@@ -44,6 +44,10 @@ pub struct TokenFile {
 pub enum KeyFileError {
     #[error("expected one line of ASCII text")]
     NotALine,
+    #[error("the key is in quotes, which would be sent with it; remove them")]
+    Quoted,
+    #[error("expected only the key, found an assignment to a variable; remove the name and `=`")]
+    Assignment,
     #[error("expected a key, found JSON; give the provider a `cloud`")]
     NoCloud,
     #[error("expected a JSON object")]
