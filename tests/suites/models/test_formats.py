@@ -194,7 +194,7 @@ class Formats(ScriptedCase):
     @tenant(chat="claude first")
     def test_parameter_without_translation_skips_target(self):
         self.assertEqual(text(self.chat(n=1, frequency_penalty=0, logprobs=False, seed=None)), "claude")
-        for name, value in {"n": 2, "logit_bias": {"1": 5}, "stop": ["\n"]}.items():
+        for name, value in {"n": 2, "logit_bias": {"1": 5}, "logprobs": True}.items():
             with self.subTest(name):
                 self.assertEqual(text(self.chat(**{name: value})), "first")
                 with self.assertRaises(openai.BadRequestError) as raised:

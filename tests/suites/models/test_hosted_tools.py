@@ -44,6 +44,13 @@ class HostedTools(ScriptedCase):
     def test_all_pass_for_an_unrestricted_tenant(self) -> None:
         self.assert_passing(*REQUESTS)
 
+    def test_members_that_the_gateway_handles_let_no_tool_pass(self) -> None:
+        endpoint, body = REQUESTS["claude"]
+        more = {"stop_sequences": ["END"], "safeguards": [{"type": "dangerous_tool_use"}]}
+        self.assertIsNone(self.relay(endpoint, body | more))
+        endpoint, body = REQUESTS["option"]
+        self.assertIsNone(self.relay(endpoint, body | {"stop": "END", "n": 1}))
+
     def test_search_that_is_only_offered_is_left_out(self) -> None:
         sent = self.relay("/responses", {"model": "single", "input": "Hi", "tools": [OWN, SEARCH]})
         self.assertEqual(sent and sent["tools"], [OWN])

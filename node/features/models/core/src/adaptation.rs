@@ -156,6 +156,7 @@ impl Offer {
                 Change::DropLimit
             }
             Some(_) if has(UNREADABLE_REASONING) => Change::ForgetReasoning,
+            Some(Change::WithholdStop) if has(TOO_MANY) => Change::WithholdStop,
             _ if !has(REFUSED) => return None,
             Some(_) if has(&["cannot both"]) && has(&["top_p"]) => Change::named("top_p", format)?,
             Some(_)
@@ -235,6 +236,15 @@ impl Adaptation {
         self.recall == Recall::Refuted
     }
 
+    /// Returns whether the top-level member `key` is taken out of the request.
+    pub(crate) fn removes(&self, key: &str) -> bool {
+        self.changes().any(|change| match change {
+            Change::Drop(member) => member.key() == key,
+            Change::WithholdStop => key == "stop",
+            _ => false,
+        })
+    }
+
     fn with(mut self, step: Step) -> Option<Self> {
         *self.steps.iter_mut().find(|place| place.is_none())? = Some(step);
         Some(self)
@@ -270,6 +280,7 @@ const REFUSED: &[&str] = &[
     "must start with a thinking block",
     "does not match any of the expected tags",
 ];
+const TOO_MANY: &[&str] = &["array too long", "too many", "maximum number", "at most"];
 /// Azure says so with status 400.
 const FORMAT_UNSERVED: [&str; 3] =
     ["operationnotsupported", "requested operation is unsupported", "responses api is enabled only"];

@@ -37,6 +37,17 @@ pub(crate) struct Translation {
     pub(crate) translator: Box<Translator>,
 }
 
+/// Returns a translator from chat completions to themselves, for an answer that the gateway has to edit.
+pub(crate) fn chat_to_chat(
+    includes_usage: bool,
+    output_tokens_max: Option<u64>,
+    now: Duration,
+) -> Box<Translator> {
+    let writer = Box::new(chat::response::ChunkWriter::new(includes_usage, now));
+    let tools = ClientTools::default();
+    Box::new(Translator::new(ModelFormat::Chat, Answer::default(), writer, tools, output_tokens_max, now))
+}
+
 /// Translates a request, or names what `provider` cannot express. `now` is the time since the Unix epoch.
 pub(crate) fn translate(
     fields: &Object<'_>,
@@ -89,7 +100,10 @@ pub(crate) fn translate(
         ModelFormat::Messages => messages::request::write(&prompt),
     };
     let writer: Box<dyn Writer> = match client {
-        ModelFormat::Chat => Box::new(chat::response::ChunkWriter::new(fields, now)),
+        ModelFormat::Chat => {
+            let includes_usage = fields.get("stream_options").members().get("include_usage").as_bool();
+            Box::new(chat::response::ChunkWriter::new(includes_usage == Some(true), now))
+        }
         ModelFormat::Responses => Box::new(responses::response::ItemWriter::new(fields, now)),
         ModelFormat::Messages => {
             Box::new(messages::response::BlockWriter::new(prompt.thinking != Thinking::Unspecified, now))

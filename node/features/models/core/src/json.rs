@@ -30,6 +30,10 @@ impl<'a> Json<'a> {
         self.0.starts_with('"')
     }
 
+    pub(crate) fn is_empty_array(self) -> bool {
+        self.0.strip_prefix('[').is_some_and(|rest| rest.trim_ascii_start() == "]")
+    }
+
     /// Replaces `null` by `default`, which must be JSON.
     pub(crate) fn or(self, default: &'a str) -> Self {
         if self.is_null() { Self(default) } else { self }

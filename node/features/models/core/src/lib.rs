@@ -6,6 +6,7 @@
 
 mod adaptation;
 mod conversation;
+mod dispensable;
 mod endpoint;
 mod envelope;
 mod error;
@@ -22,6 +23,7 @@ mod request;
 mod response;
 mod sse;
 pub mod stand_in;
+mod stop;
 #[cfg(test)]
 mod tests;
 

@@ -25,14 +25,16 @@ pub use self::fields::{permitted_betas, permitted_openai_betas};
 use self::form::Form;
 use crate::adaptation::{Adaptation, Cap, Lesson, Offer, thinking_within};
 use crate::conversation;
+use crate::dispensable::is_default;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Delivery, Exchange};
 use crate::formats::prompt_cache::{self, Caching};
-use crate::formats::{self, Translation, seal};
+use crate::formats::{self, Translator, seal};
 use crate::json::{Array, MEMBERS_MAX, Object, ObjectWriter, Quoted};
 use crate::response::ResponseReader;
 use crate::sse;
+use crate::stop::StopScanner;
 
 /// A request that may be sent to providers. It lacks `Debug`, so that prompts cannot be logged.
 pub struct ModelRequest<'a> {
@@ -83,6 +85,8 @@ pub struct Profile<'a> {
     pub adds_label: bool,
     /// Whether the target refuses `cache_salt`, which takes the place of the label in completions.
     pub refuses_salt: bool,
+    /// Whether the model's `drop` has `stop`.
+    pub drops_stop: bool,
     /// The changes to this tenant's earlier requests that have helped after the target refused a parameter.
     pub lessons: &'a [Lesson],
     /// A hash of the client's `anthropic-beta`, on which lessons can depend.
@@ -274,7 +278,8 @@ impl<'a> ModelRequest<'a> {
             Some(limit) if target.is_legacy(provider) => Cap::ByOlderName(limit),
             Some(limit) => Cap::ByAnyName(limit),
         };
-        let request = |content_type, tier, translation: Option<Translation>| {
+        let mut offer = Offer { client, provider, formats, adaptation, cap };
+        let request = |content_type, tier, offer, translator: Option<Box<Translator>>| {
             let estimate = Tokens { tier, ..self.estimate(output_tokens_max) };
             let Self { delivery, keep_alive, .. } = *self;
             let exchange =
@@ -283,37 +288,29 @@ impl<'a> ModelRequest<'a> {
                 endpoint: provider,
                 content_type,
                 body: Vec::new(),
-                is_approximate: translation
-                    .as_ref()
-                    .is_some_and(|translation| translation.members.is_approximate),
-                reader: ResponseReader::new(exchange, translation.map(|translation| translation.translator)),
-                offer: Offer { client, provider, formats, adaptation, cap },
+                is_approximate: false,
+                reader: ResponseReader::new(exchange, translator),
+                offer,
                 lessons: Vec::new(),
             }
         };
         let original = (*self.body).as_ref();
         if Form::is_in(original) {
             let body = Form::parse(original)?.for_model(target.model);
-            return Ok(ProviderRequest { body, ..request(form::CONTENT_TYPE, None, None) });
+            return Ok(ProviderRequest { body, ..request(form::CONTENT_TYPE, None, offer, None) });
         }
         let fields = parse_body(utf8(original)?)?;
         if profile.refuses_urls {
             attachments::refuse_urls(&fields)?;
         }
+        let limit = self.output_limit(target.ceiling());
         let translation = match client.format().zip(provider.format()) {
             Some((from, to)) if from != to => {
                 let adds_breakpoints = to == ModelFormat::Messages
                     && profile.adds_breakpoints
                     && Caching::is_expected(&fields, self.input_tokens);
                 let caching = Caching { scope: profile.cache_scope, adds_breakpoints };
-                Some(formats::translate(
-                    &fields,
-                    from,
-                    to,
-                    caching,
-                    self.output_limit(target.ceiling()),
-                    now,
-                )?)
+                Some(formats::translate(&fields, from, to, caching, limit, now)?)
             }
             _ => None,
         };
@@ -326,18 +323,34 @@ impl<'a> ModelRequest<'a> {
             (None, Some(unsealed)) => parse_body(unsealed)?,
             (None, None) => fields,
         };
-        let mut body = self.edit(provider, &fields, target).with("model", Quoted(target.model)).finish();
-        let tier = adjustments::selected_tier(&fields, &target.tiers);
+        let body = self.edit(provider, &fields, target).with("model", Quoted(target.model)).finish();
+        let (mut body, lessons) = offer.apply(body, profile.lessons, profile.betas)?;
+        let tier = adjustments::selected_tier(&fields, &target.tiers, &offer.adaptation);
+        let withholds_stop =
+            provider == Endpoint::ChatCompletions && (profile.drops_stop || offer.adaptation.removes("stop"));
+        let withheld_stops = if withholds_stop { StopScanner::of_chat(&fields) } else { None };
         drop(fields);
-        let mut request = request("application/json", tier, translation);
-        (body, request.lessons) = request.offer.apply(body, profile.lessons, profile.betas)?;
+        let (members, mut translator) =
+            translation.map(|translation| (translation.members, translation.translator)).unzip();
+        let members = members.unwrap_or_default();
+        if let Some(stops) = members.stops.or(withheld_stops) {
+            let includes_usage = self.delivery == Delivery::Stream { includes_usage: true };
+            translator
+                .get_or_insert_with(|| formats::chat_to_chat(includes_usage, limit, now))
+                .stop_at(stops);
+        }
         // The label comes last, so that no adaptation can remove it.
         if profile.adds_label && !(provider == Endpoint::Completions && profile.refuses_salt) {
             let labelled = prompt_cache::labelled(provider, &parse_body(&body)?, profile.cache_scope);
             body = labelled.unwrap_or(body);
         }
-        request.body = body.into_bytes();
-        Ok(request)
+        let request = request("application/json", tier, offer, translator);
+        Ok(ProviderRequest {
+            body: body.into_bytes(),
+            is_approximate: members.is_approximate,
+            lessons,
+            ..request
+        })
     }
 
     /// Returns the limit for a body that has none under the names of `endpoint`, as after a translation.
@@ -376,6 +389,7 @@ impl<'a> ModelRequest<'a> {
         for (key, value) in fields.iter() {
             match key {
                 "model" | "store" => {}
+                _ if endpoint == Endpoint::ChatCompletions && is_default(key, value) => {}
                 "max_completion_tokens" if is_legacy => {}
                 "stream_options" if needs_usage_option => {}
                 "service_tier" | "speed" if !adjustments::may_select_tier(value, &target.tiers) => {}

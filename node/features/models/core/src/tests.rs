@@ -12,6 +12,7 @@ mod prompt_cache;
 mod repairs;
 mod requests;
 mod responses;
+mod stops;
 mod translations;
 
 use std::time::Duration;

@@ -6,13 +6,16 @@ use graticule_node_base::model::ModelFormat;
 
 use super::limit::{self, LIMITS, THINKING_TOKENS_MIN};
 use super::repair::{Repair, uses_of_hint};
+use crate::dispensable::Dispensable;
 use crate::formats::seal::without_reasoning;
 use crate::json::{Array, Object, ObjectWriter};
+use crate::stop::StopScanner;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Drops the parameter with this index in [`DISPENSABLE`].
-    Drop(u8),
+    Drop(Dispensable),
+    /// Leaves `stop` to the gateway.
+    WithholdStop,
     /// Uses the other name of the limit of a chat completion.
     RenameLimit,
     /// Leaves the limit to a model whose own is lower.
@@ -53,9 +56,10 @@ impl Change {
                 Self::ForgetReasoning
             }
             "reasoning" if format == ModelFormat::Chat => Self::ForgetReasoning,
+            "stop" if format == ModelFormat::Chat => Self::WithholdStop,
             // Responses are stored by default.
             "store" if format == ModelFormat::Responses => return None,
-            _ => Self::Drop(DISPENSABLE.iter().position(|name| *name == word)? as u8),
+            _ => Self::Drop(Dispensable::named(word)?),
         })
     }
 
@@ -84,19 +88,24 @@ impl Change {
         let hasher = &mut DefaultHasher::new();
         format.into_str().hash(hasher);
         match self {
-            Self::Drop(index) => {
-                let key = DISPENSABLE[usize::from(index)];
+            Self::Drop(member) => {
+                let key = member.key();
                 let value = fields.get(key);
                 match key {
                     "user" | "metadata" | "safety_identifier" | "prompt_cache_key" => {
                         value.is_string().hash(hasher);
                     }
+                    // Their contents change with each request.
+                    "client_metadata" | "prediction" | "safeguards" | "trace_id" => {}
                     "thinking" => (value.raw(), reasoning, inner("tool_choice", "type")).hash(hasher),
                     _ if value.as_f64().is_some() => {
                         (reasoning, key == "top_p" && has("temperature")).hash(hasher);
                     }
                     _ => value.raw().hash(hasher),
                 }
+            }
+            Self::WithholdStop => {
+                fields.get("stop").as_array().is_some_and(|all| all.len() > USUAL_STOPS_MAX).hash(hasher);
             }
             Self::RenameLimit => LIMITS.map(has).hash(hasher),
             Self::DropLimit | Self::HalveLimit | Self::RaiseLimit(_) => limit::of(fields).hash(hasher),
@@ -119,12 +128,12 @@ impl Change {
             |keys: &[&str]| keys.iter().any(|key| !fields.get(key).is_null()).then(|| fields.without(keys));
         let changed = match self {
             // Ollama calls the effort so.
-            Self::Drop(index)
-                if DISPENSABLE[usize::from(index)] == "thinking" && fields.get("thinking").is_null() =>
-            {
+            Self::Drop(member) if member.key() == "thinking" && fields.get("thinking").is_null() => {
                 without(&["reasoning_effort", "reasoning"])?
             }
-            Self::Drop(index) => without(&[DISPENSABLE[usize::from(index)]])?,
+            Self::Drop(member) => without(&[member.key()])?,
+            Self::WithholdStop if StopScanner::of_chat(fields).is_none() => return None,
+            Self::WithholdStop => fields.without(&["stop"]),
             Self::DropLimit => without(&LIMITS)?,
             Self::HalveLimit => limit::changed(fields, |limit| limit / 2)?,
             Self::LowerLimit(maximum) => limit::changed(fields, |limit| limit.min(maximum.into()))?,
@@ -172,25 +181,5 @@ impl Change {
     }
 }
 
-/// Without one of these, an answer still has the form that the client expects.
-const DISPENSABLE: [&str; 19] = [
-    "temperature",
-    "top_p",
-    "top_k",
-    "frequency_penalty",
-    "presence_penalty",
-    "seed",
-    "verbosity",
-    "thinking",
-    "reasoning",
-    "parallel_tool_calls",
-    "context_management",
-    "include",
-    "store",
-    "user",
-    "metadata",
-    "safety_identifier",
-    "prompt_cache_key",
-    "prompt_cache_options",
-    "prompt_cache_retention",
-];
+/// `OpenAI` refuses more.
+const USUAL_STOPS_MAX: usize = 4;

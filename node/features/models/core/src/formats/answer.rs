@@ -8,7 +8,8 @@ use super::seal::Origin;
 use super::tool::{ANSWER_TOOL, ToolKind};
 use crate::error::ApiError;
 use crate::exchange::unusable;
-use crate::json::{Json, is_blank};
+use crate::json::{Json, escape, is_blank};
+use crate::stop::StopScanner;
 
 /// The part of a response that has arrived so far. Its texts stay escaped, as they are between the quotes of a JSON string.
 #[derive(Default)]
@@ -25,6 +26,8 @@ pub(super) struct Answer {
     bytes: usize,
     has_too_many_blocks: bool,
     json_call: AnswerCall,
+    /// Set if the provider does not know the stop sequences. What it holds back belongs to the last block.
+    stops: Option<StopScanner>,
 }
 
 /// The call whose arguments are the text of the answer, in JSON mode.
@@ -110,6 +113,26 @@ impl Answer {
         self.json_call = AnswerCall::Expected;
     }
 
+    pub(super) fn stop_at(&mut self, stops: StopScanner) {
+        self.stops = Some(stops);
+    }
+
+    /// Returns whether the gateway has found a stop sequence, after which nothing is added.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.stops.as_ref().and_then(StopScanner::found).is_some()
+    }
+
+    /// Handles the end of the provider's output. Its reason concerns what came after a stop sequence, unless it is a filter.
+    pub(super) fn conclude(&mut self) {
+        self.release_held_text();
+        if let Some(sequence) = self.stops.as_ref().and_then(StopScanner::found)
+            && self.ending != Some(Ending::Filtered)
+        {
+            self.stop_sequence = escape(sequence);
+            self.ending = Some(Ending::Complete);
+        }
+    }
+
     /// Events repeat both values, so that long ones are left out.
     pub(super) fn begin(&mut self, id: Json<'_>, model: Json<'_>) {
         if !std::mem::replace(&mut self.has_begun, true) {
@@ -127,11 +150,15 @@ impl Answer {
 
     /// Continues the last block if it has this kind and key, and otherwise begins one.
     pub(super) fn add_text(&mut self, kind: Kind, key: Option<u64>, escaped: &str) {
-        if !escaped.is_empty()
-            && let Some(block) = self.continued(kind, key)
-        {
-            block.text.push_str(escaped);
-            self.bytes += escaped.len();
+        if escaped.is_empty() || self.continued(kind, key).is_none() {
+            return;
+        }
+        match &mut self.stops {
+            Some(stops) if kind == Kind::Text => {
+                let passed = stops.scan(escaped);
+                self.extend_last(&passed);
+            }
+            _ => self.extend_last(escaped),
         }
     }
 
@@ -159,6 +186,9 @@ impl Answer {
 
     /// Adds to the name and the arguments of the last call with this key.
     pub(super) fn extend_call(&mut self, key: Option<u64>, name: &str, arguments: &str) {
+        if self.has_stopped() {
+            return;
+        }
         if self.json_call == AnswerCall::Begun(key) {
             self.add_text(Kind::Text, key, arguments);
         } else if let Some(call) =
@@ -205,14 +235,32 @@ impl Answer {
         self.has_too_many_blocks
     }
 
+    fn extend_last(&mut self, escaped: &str) {
+        if let Some(last) = self.blocks.last_mut() {
+            last.text.push_str(escaped);
+            self.bytes += escaped.len();
+        }
+    }
+
+    fn release_held_text(&mut self) {
+        if let Some(held) = self.stops.as_mut().map(StopScanner::release) {
+            self.extend_last(&held);
+        }
+    }
+
     fn continued(&mut self, kind: Kind, key: Option<u64>) -> Option<&mut Block> {
-        if self.blocks.last().is_some_and(|last| last.kind == kind && last.key == key) {
+        if !self.has_stopped() && self.blocks.last().is_some_and(|last| last.kind == kind && last.key == key)
+        {
             return self.blocks.last_mut();
         }
         self.push(kind, key)
     }
 
     fn push(&mut self, kind: Kind, key: Option<u64>) -> Option<&mut Block> {
+        if self.has_stopped() {
+            return None;
+        }
+        self.release_held_text();
         if self.blocks.len() == BLOCKS_MAX {
             self.has_too_many_blocks = true;
             return None;

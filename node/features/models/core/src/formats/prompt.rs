@@ -9,7 +9,9 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::seal::Origin;
 use super::tool::{BuiltIn, Tool, ToolName};
+use crate::dispensable::{Dispensable, Loss, is_default};
 use crate::json::{Escaped, Json, Object, ObjectWriter, Quoted, escape, is_blank};
+use crate::stop::StopScanner;
 
 /// A parameter that cannot be translated, by the client's name for it.
 pub(super) type Param = String;
@@ -132,6 +134,8 @@ pub(crate) struct Members {
     members: Vec<(&'static str, String)>,
     /// Whether a hint for sampling was lost.
     pub(crate) is_approximate: bool,
+    /// The stop sequences that the format cannot express.
+    pub(crate) stops: Option<StopScanner>,
 }
 
 impl<'a> Prompt<'a> {
@@ -196,18 +200,16 @@ impl<'a> Prompt<'a> {
     /// Adds a parameter, unless it has no effect. Frameworks send many with their defaults.
     pub(super) fn set(&mut self, key: &'a str, param: &'a str, value: Json<'a>) {
         let has_no_effect = match key {
-            _ if value.is_null() => true,
+            _ if value.is_null() || value.is_empty_array() || is_default(key, value) => true,
             "model" | "store" | "metadata" | "stream_options" => true,
             // The gateway sets the limit. Only Anthropic gives 0 a meaning.
             "max_tokens" | "max_completion_tokens" | "max_output_tokens" => value.as_u64() != Some(0),
-            "n" | "top_p" | "repetition_penalty" => value.as_u64() == Some(1),
-            "frequency_penalty" | "presence_penalty" | "top_logprobs" => value.as_u64() == Some(0),
-            "logprobs" | "background" | "safe_prompt" => value.as_bool() == Some(false),
-            "logit_bias" => value.as_object().is_some_and(|biases| biases.iter().next().is_none()),
+            "top_p" | "repetition_penalty" => value.as_u64() == Some(1),
+            "frequency_penalty" | "presence_penalty" => value.as_u64() == Some(0),
+            "background" | "safe_prompt" => value.as_bool() == Some(false),
             "modalities" => value.as_array().is_some_and(|all| all.iter().all(|each| each.text() == "text")),
             "service_tier" => matches!(value.escaped(), "auto" | "default" | "standard_only" | "on_demand"),
             "verbosity" => value.escaped() == "medium",
-            "stop" | "mcp_servers" => value.as_array().is_some_and(|all| all.is_empty()),
             _ => false,
         };
         if !has_no_effect {
@@ -387,21 +389,10 @@ impl Members {
 
     /// Handles a setting that the format lacks.
     pub(super) fn omit(&mut self, setting: &Setting<'_>) -> Result<(), Param> {
-        match setting.key {
-            "seed" | "frequency_penalty" | "presence_penalty" | "top_k" | "min_p" | "repetition_penalty"
-            | "thinking" => self.is_approximate = true,
-            // These concern the price, the provider's records or the length of the answer.
-            "cache_control"
-            | "prompt_cache_key"
-            | "prompt_cache_options"
-            | "prompt_cache_retention"
-            | "safety_identifier"
-            | "user"
-            | "service_tier"
-            | "speed"
-            | "prediction"
-            | "verbosity" => {}
-            _ => return Err(setting.param.into()),
+        if setting.key == "stop" {
+            self.stops = Some(StopScanner::new(setting.value).ok_or(setting.param)?);
+        } else {
+            self.is_approximate |= Dispensable::named(setting.key).ok_or(setting.param)?.loss() == Loss::Hint;
         }
         Ok(())
     }

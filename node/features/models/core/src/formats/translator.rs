@@ -10,6 +10,7 @@ use super::{chat, messages, responses};
 use crate::error::ApiError;
 use crate::exchange::{incomplete, malformed, unusable};
 use crate::json::Object;
+use crate::stop::StopScanner;
 
 pub(crate) struct Translator {
     provider: ModelFormat,
@@ -31,6 +32,8 @@ struct Progress {
     current: usize,
     /// How much of its text was written; `None` if it is not open.
     written_bytes: Option<usize>,
+    /// How many events of the provider have had a stop sequence, or followed one.
+    events_since_stop: usize,
 }
 
 impl Translator {
@@ -45,6 +48,21 @@ impl Translator {
         Self { provider, answer, writer, tools, output_tokens_max, now, progress: Progress::default() }
     }
 
+    /// Ends the answer at the first of these sequences.
+    pub(crate) fn stop_at(&mut self, stops: StopScanner) {
+        self.answer.stop_at(stops);
+    }
+
+    /// Returns whether the client has all of the answer, because it has ended at such a sequence.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.answer.has_stopped()
+    }
+
+    /// Returns whether the provider has gone on for so long since then that its usage is not worth waiting and paying for.
+    pub(crate) fn has_overrun(&self) -> bool {
+        self.progress.events_since_stop > OVERRUN_EVENTS_MAX
+    }
+
     /// Returns the client's body for a whole response.
     pub(crate) fn whole(&mut self, response: &Object<'_>, tokens: &Tokens) -> Result<String, ApiError> {
         match self.provider {
@@ -52,6 +70,7 @@ impl Translator {
             ModelFormat::Responses => responses::response::read_whole(response, &mut self.answer),
             ModelFormat::Messages => messages::response::read_whole(response, &mut self.answer),
         }
+        self.answer.conclude();
         let ending = *self.answer.ending.get_or_insert(Ending::Complete);
         self.check_ending(ending)?;
         self.check_size()?;
@@ -82,12 +101,14 @@ impl Translator {
             ModelFormat::Responses => responses::response::read_event(kind, event, &mut self.answer),
             ModelFormat::Messages => messages::response::read_event(kind, event, &mut self.answer),
         }
+        self.progress.events_since_stop += usize::from(self.has_stopped());
         self.check_size()?;
         if self.answer.has_begun { self.write_blocks(None, keep_alive, out) } else { Ok(()) }
     }
 
     /// Appends the last events. They wait for the provider's last, so that a stream that breaks never looks complete.
     pub(crate) fn end(&mut self, tokens: &Tokens, out: &mut Vec<u8>) -> Result<(), ApiError> {
+        self.answer.conclude();
         let ending = self.answer.ending.or_else(|| self.implied_ending(tokens)).ok_or_else(incomplete)?;
         self.answer.ending = Some(ending);
         self.check_ending(ending)?;
@@ -199,4 +220,6 @@ impl Translator {
     }
 }
 
+/// An event usually has one token.
+const OVERRUN_EVENTS_MAX: usize = 256;
 const RETAINED_BYTES_MAX: usize = 32 << 20;

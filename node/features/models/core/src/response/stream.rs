@@ -124,6 +124,22 @@ impl Stream {
         self.end_chat(self.has_finish_reason && meter.is_current(), exchange, meter, out)
     }
 
+    /// Returns whether the gateway has found a stop sequence, so that only the usage is still awaited.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.translator.as_ref().is_some_and(|translator| translator.has_stopped())
+    }
+
+    /// Completes such a stream without the provider's last events.
+    pub(super) fn end_stopped(
+        &mut self,
+        exchange: &Exchange,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
+        self.is_complete = true;
+        self.translate(None, exchange, meter, out)
+    }
+
     /// Ends a stream that has begun such that the SDKs raise an exception.
     pub(super) fn write_error(&self, error: &ApiError, client: Endpoint, out: &mut Vec<u8>) {
         if self.has_begun() {
@@ -185,6 +201,7 @@ impl Stream {
         let written = out.len();
         let mut result =
             event.map_or(Ok(()), |(kind, event)| translator.event(kind, event, exchange.keep_alive, out));
+        self.is_complete |= translator.has_overrun();
         if self.is_complete {
             result = result.and_then(|()| translator.end(&meter.tokens(exchange.estimate.input), out));
         }

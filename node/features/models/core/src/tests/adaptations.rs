@@ -95,6 +95,13 @@ fn refused_parameter_is_changed() {
             "'max_tokens' or 'max_completion_tokens' is too large: 32000.",
             json!({ "max_completion_tokens": null }),
         ),
+        (
+            Messages,
+            Anthropic,
+            r#""safeguards":[{"type":"dangerous_tool_use"}]"#,
+            "safeguards: Extra inputs are not permitted",
+            json!({ "safeguards": null }),
+        ),
         (Messages, OpenAi, r#""max_tokens":32000"#, beyond_context, json!({ "max_completion_tokens": null })),
     ] {
         let sent = value(after(client, api, members, &[(400, message)]).expect(message).body);
@@ -115,7 +122,7 @@ fn request_is_not_repeated_without_a_change_that_is_safe() {
         ),
         (ChatCompletions, "", &[(400, "Unsupported parameter: 'temperature'.")]),
         (ChatCompletions, r#""temperature":0"#, &[(500, "Unsupported parameter: 'temperature'.")]),
-        (ChatCompletions, r#""stop":"a""#, &[(400, "Unsupported parameter: 'stop'.")]),
+        (ChatCompletions, r#""stop":"a","n":2"#, &[(400, "Unsupported parameter: 'stop'.")]),
         (ChatCompletions, r#""stream":true"#, &[(400, "Unknown parameter: 'stream_options'.")]),
         (ChatCompletions, r#""max_tokens":1"#, &[(400, "max_tokens must be greater than 15")]),
         (ChatCompletions, r#""max_tokens":9,"user":"a""#, &[twice, twice]),
@@ -123,6 +130,26 @@ fn request_is_not_repeated_without_a_change_that_is_safe() {
     ] {
         assert!(after(client, OpenAi, members, refusals).is_none(), "{refusals:?}");
     }
+}
+
+#[test]
+fn defaults_that_newer_models_refuse_are_never_sent() {
+    let sent = |members| send(ChatCompletions, OpenAi, &body(members)).unwrap().body;
+    assert_eq!(sent(r#""n":1,"stop":[ ],"logprobs":false,"top_logprobs":null,"logit_bias":{}"#), sent(""));
+    assert_eq!(value(sent(r#""n":2"#))["n"], 2);
+}
+
+#[test]
+fn refused_service_tier_is_not_charged() {
+    let request = ModelRequest::parse(ChatCompletions, body(r#""service_tier":"priority""#)).unwrap();
+    let priced = Target { tiers: TierFactors::new(|_| "2".parse().ok()), ..target(OpenAi) };
+    let first = request.for_target(&priced, NOW).unwrap();
+    assert!(first.reader.tokens().tier.is_some());
+    let Remedy::Adapt(adaptation) = remedy(&first, 400, "Unsupported parameter: 'service_tier'.") else {
+        panic!("it is not repeated")
+    };
+    let second = request.for_target(&Target { adaptation, ..priced }, NOW).unwrap();
+    assert!(second.reader.tokens().tier.is_none() && value(second.body)["service_tier"].is_null());
 }
 
 /// A client can cause such an error once, as with the URL of an image that fails only the first time.

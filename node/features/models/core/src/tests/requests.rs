@@ -227,7 +227,7 @@ fn translation_names_what_it_cannot_express() {
     for (param, value) in [
         ("n", "2"),
         ("logprobs", "true"),
-        ("stop", r#"["\n"]"#),
+        ("stop", r#"["\n",1]"#),
         ("response_format", r#"{"type":"grammar"}"#),
         ("tools", r#"[{"type":"custom"}]"#),
     ] {

@@ -351,11 +351,31 @@ fn hints_are_lost_and_everything_else_is_named() {
             "tools",
         ),
         (Messages, ChatCompletions, json!({ "max_tokens": 0 }), "max_tokens"),
-        (Messages, Responses, json!({ "stop_sequences": ["END"] }), "stop_sequences"),
+        (Messages, Responses, json!({ "stop_sequences": vec!["END"; 33] }), "stop_sequences"),
         (ChatCompletions, Responses, json!({ "n": 2 }), "n"),
     ] {
         let error = translated(client, provider, &question(client, &members)).err().unwrap();
         assert_eq!((error.status.as_u16(), error.param.as_deref()), (400, Some(param)));
+    }
+}
+
+#[test]
+fn member_without_an_effect_neither_skips_nor_defers_a_target() {
+    let safeguards =
+        json!([{ "type": "dangerous_tool_use", "classifier_context": { "permission_mode": "auto" } }]);
+    for (client, members) in [
+        (
+            Messages,
+            json!({ "safeguards": safeguards, "billing_policy": { "bill_to": "self" }, "mcp_servers": [] }),
+        ),
+        (ChatCompletions, json!({ "n": 1, "stop": "", "functions": [], "reasoning_format": "parsed" })),
+        (Responses, json!({ "client_metadata": { "a": "b" }, "truncation": "auto", "include": ["a"] })),
+    ] {
+        for provider in FORMATS.into_iter().filter(|provider| *provider != client) {
+            let request = translated(client, provider, &question(client, &members)).unwrap();
+            assert!(!request.is_approximate, "{members}");
+            assert_eq!(value(request.body), sent(client, provider, &question(client, &json!({}))));
+        }
     }
 }
 

@@ -22,9 +22,8 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
     }
     for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
         match key {
-            // The others are extensions that say where reasoning and usage are reported, or only save tokens.
-            "messages" | "tools" | "reasoning_format" | "include_reasoning" | "clear_thinking" | "usage"
-            | "transforms" => {}
+            // The last is an extension that says where usage is reported.
+            "messages" | "tools" | "usage" => {}
             "random_seed" => prompt.set("seed", key, value),
             "thinking" => read_thinking(value, &mut prompt),
             "reasoning" => read_reasoning(&value.as_object().ok_or(key)?, &mut prompt),

@@ -101,9 +101,7 @@ pub(in crate::formats) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    pub(in crate::formats) fn new(request: &Object<'_>, now: Duration) -> Self {
-        let includes_usage =
-            request.get("stream_options").members().get("include_usage").as_bool() == Some(true);
+    pub(in crate::formats) fn new(includes_usage: bool, now: Duration) -> Self {
         Self { includes_usage, created: now.as_secs(), head: String::new(), calls: 0 }
     }
 

@@ -38,14 +38,7 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
     read_reasoning(fields, &mut prompt);
     for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
         match key {
-            // Edits of the context only save tokens.
-            "system"
-            | "messages"
-            | "tools"
-            | "thinking"
-            | "context_management"
-            | "diagnostics"
-            | "server_timeout_minutes" => {}
+            "system" | "messages" | "tools" | "thinking" => {}
             "tool_choice" => read_tool_choice(&value.members(), &mut prompt)?,
             "output_config" => read_output(value.members().get("format"), &mut prompt).ok_or(key)?,
             "output_format" => read_output(value, &mut prompt).ok_or(key)?,
@@ -388,15 +381,16 @@ fn write_output_config(prompt: &Prompt<'_>, body: &mut Members) {
 }
 
 fn write_setting(setting: &Setting<'_>, thinking: Thinking, body: &mut Members) -> Result<(), Param> {
-    let Setting { key, param, value } = *setting;
+    let Setting { key, value, .. } = *setting;
     let is_blank_sequence = |sequence: &Json<'_>| is_blank(sequence.escaped());
     match key {
         "temperature" if value.as_f64().is_some_and(|value| value > 1.0) => {
             body.add("temperature", 1);
             body.is_approximate = true;
         }
+        // Anthropic refuses a sequence of only white space.
         "stop" if value.as_array().unwrap_or_else(|| vec![value]).iter().any(is_blank_sequence) => {
-            return Err(param.into());
+            body.omit(setting)?;
         }
         "stop" if value.is_string() => body.add("stop_sequences", format_args!("[{value}]")),
         "stop" => body.add("stop_sequences", value),

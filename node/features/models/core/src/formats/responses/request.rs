@@ -30,9 +30,8 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
         match key {
             "include" if value.raw().contains("logprobs") => return Err(key.into()),
             "instructions" if !value.is_string() => return Err(key.into()),
-            // The others concern hosted tools and telemetry, or only save tokens.
-            "input" | "instructions" | "tools" | "include" | "max_tool_calls" | "client_metadata"
-            | "truncation" | "context_management" | "image" => {}
+            // The last two concern hosted tools.
+            "input" | "instructions" | "tools" | "max_tool_calls" | "image" => {}
             "tool_choice" => prompt.choose_tools(value)?,
             "parallel_tool_calls" => prompt.has_parallel_calls = value.as_bool(),
             "text" => {
