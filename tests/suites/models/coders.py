@@ -15,7 +15,7 @@ class Coder:
     """Makes one call of `plan` in each turn, and then repeats the results.
 
     A call is the end of a tool's name, and its arguments or free text. After `turns` turns, the provider is overloaded.
-    A subagent that is given SUBTASK answers at once.
+    A subagent that is given SUBTASK answers at once, and so does a request without tools, such as that for a title.
     """
 
     def assign(self, plan, turns=None):
@@ -40,6 +40,8 @@ class Coder:
         heard = self.read(body)
         if not heard.results and SUBTASK in json.dumps(body):
             return self.reply(body, SUBTASK_RESULT, {})
+        if not any(self.tools(body)):
+            return self.reply(body, '{"title": "Greeting"}', {})
         self.heard = heard
         strict.require(None not in self.heard.thoughts, "The reasoning is from another provider.")
         turn = len(self.heard.results)
@@ -64,14 +66,16 @@ class ChatCoder(Coder, ChatSpeaker):
         strict.check_chat(body | {"messages": [turn | {"reasoning_content": None} for turn in body["messages"]]})
 
     def tools(self, body):
-        return [tool["function"] for tool in body["tools"]]
+        return [tool["function"] for tool in body.get("tools", [])]
 
 
 class MessagesCoder(Coder, MessagesSpeaker):
-    check = staticmethod(strict.check_messages)
+    def check(self, body):
+        # Anthropic takes this member, which its SDK lacks.
+        strict.check_messages({key: value for key, value in body.items() if key != "safeguards"})
 
     def tools(self, body):
-        return body["tools"]
+        return body.get("tools", [])
 
 
 class ResponsesCoder(Coder, ResponsesSpeaker):

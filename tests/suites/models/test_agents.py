@@ -13,15 +13,18 @@ from coders import SUBTASK, SUBTASK_RESULT, ChatCoder, MessagesCoder, ResponsesC
 from harness import run
 from provider import event, response, stream
 from speakers import THOUGHT
+from terminal import run_until
 
 GUIDE = Path(__file__).parents[3] / "docs/guides/models.md"
 PACKAGES = Path(os.environ["NODE_MODULES"])
+CODEX = shutil.which("node"), PACKAGES / "@openai/codex/bin/codex.js"
 TASK = "Read note.txt, and write greeting.txt."
 TASK_TIMEOUT_S = 180
 NOTE = "written-on-the-note"
 GREETING = 'Grüße "🌍" \\n\n'
 PATCH = f"*** Begin Patch\n*** Add File: greeting.txt\n+{GREETING}*** End Patch\n"
 READ = "exec_command", {"cmd": "cat note.txt", "login": False}
+WRITE = "exec_command", {"cmd": f"printf %s '{GREETING}' >greeting.txt", "login": False}
 SCRIPT = f"await tools.apply_patch({json.dumps(PATCH)});\ntext(await tools.exec_command({json.dumps(READ[1])}));"
 # Codex chooses its tools by the name of the model.
 ALIASES = UNKNOWN, WITH_PATCHES, WITH_SCRIPTS = "coder", "gpt-5.5", "gpt-6.3-astra"
@@ -56,7 +59,14 @@ class AgentCase(ModelCase):
         (self.home / ".codex").mkdir()
         (self.home / ".codex/config.toml").write_text(self.example("# ~/.codex/config.toml"))
         options = "--model", alias, "--sandbox", "workspace-write", "--skip-git-repo-check"
-        return self.complete(plan, shutil.which("node"), PACKAGES / "@openai/codex/bin/codex.js", "exec", *options, TASK)
+        return self.complete(plan, *CODEX, "exec", *options, TASK)
+
+    def codex_in_a_terminal(self, *plan):
+        # Its first start asks whether the folder is trusted.
+        trust = f'[projects."{self.project}"]\ntrust_level = "trusted"\n'
+        (self.home / ".codex").mkdir()
+        (self.home / ".codex/config.toml").write_text(self.example("# ~/.codex/config.toml") + trust)
+        self.complete(plan, *CODEX, TASK, in_terminal=True)
 
     def claude_code(self):
         plan = [
@@ -65,14 +75,21 @@ class AgentCase(ModelCase):
         ]
         shell = "sh", "-c", self.example("export ANTHROPIC_BASE_URL") + 'exec "$@"', "sh"
         program = shutil.which("node"), PACKAGES / "@anthropic-ai/claude-code/cli-wrapper.cjs"
-        self.complete(plan, *shell, *program, "--permission-mode", "acceptEdits", "--print", TASK)
+        # Its first start asks for a theme, and whether the folder is trusted.
+        answers = {"hasCompletedOnboarding": True, "projects": {str(self.project): {"hasTrustDialogAccepted": True}}}
+        (self.home / ".claude.json").write_text(json.dumps(answers))
+        self.complete(plan, *shell, *program, TASK, in_terminal=True)
 
-    def complete(self, plan, *command):
+    def complete(self, plan, *command, in_terminal=False):
         """Returns the agent's last message. Each target but the last serves one turn, and then fails."""
         for turns, coder in enumerate(self.coders, 1):
             coder.assign(plan, turns if turns < len(self.coders) else None)
         environment = f"HOME={self.home}", f"TMPDIR={self.scratch}", "PATH=/usr/bin:/bin", f"GATEWAY_KEY={CONSUMER_KEY}"
-        answer = run("env", "-i", "--chdir", self.project, *environment, *command, timeout_s=TASK_TIMEOUT_S)
+        start = "env", "-i", "--chdir", self.project, *environment
+        if in_terminal:
+            answer = run_until(f"Results:.*{NOTE}", [*start, "TERM=xterm", *command], TASK_TIMEOUT_S)
+        else:
+            answer = run(*start, *command, timeout_s=TASK_TIMEOUT_S)
         self.assertIn(NOTE, answer)
         # Codex offers its search in every request, and the tenant is restricted.
         self.assertFalse(any(b"external_web_access" in request.body for coder in self.coders for request in coder.requests))
@@ -90,8 +107,7 @@ class Tasks:
         self.assertEqual(self.coders[0].heard.thoughts, [THOUGHT] * 2)
 
     def test_codex_runs_commands_and_a_tool_in_a_namespace(self):
-        write = "exec_command", {"cmd": f"printf %s '{GREETING}' >greeting.txt", "login": False}
-        self.assertIn('"goal":null', self.codex(UNKNOWN, READ, write, ("get_goal", {})))
+        self.assertIn('"goal":null', self.codex(UNKNOWN, READ, WRITE, ("get_goal", {})))
 
     def test_codex_applies_a_patch(self):
         self.codex(WITH_PATCHES, READ, ("apply_patch", PATCH))
@@ -147,6 +163,11 @@ class Failover(AgentCase):
 
     def test_claude_code_changes_format_in_each_turn(self):
         self.claude_code()
+        # Only auto mode, the default in a terminal, sends it.
+        self.assertTrue(any("safeguards" in request.json for request in self.coders[0].requests))
+
+    def test_codex_in_a_terminal_changes_format_in_each_turn(self):
+        self.codex_in_a_terminal(WRITE, READ)
 
     def test_codex_changes_format_in_each_turn(self):
         self.codex(WITH_PATCHES, ("apply_patch", PATCH), READ)
