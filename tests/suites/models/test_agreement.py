@@ -93,6 +93,8 @@ DRAWINGS = {name: PICTURES[name] for name in ("input_tokens", "output_tokens", "
 DRAWINGS |= {"reasoning_tokens": "output output_tokens"}
 # The gateway edits these.
 EDITED = {"model", "store", "stream", "stream_options", "service_tier", "speed"}
+# The gateway leaves these out.
+CHAT_DEFAULTS = {"n": 1, "logprobs": False}
 ANY_FORMAT = completion("", content=[], output=[], data=[], results=[], input_tokens=1, status="completed")
 
 
@@ -163,6 +165,8 @@ class Agreement(ScriptedCase):
             for members in Examples().of(request):
                 received, body = self.relay(endpoint, members)
                 self.assertIsNotNone(received, body)
+                if endpoint == "/chat/completions":
+                    received = CHAT_DEFAULTS | received
                 self.assertEqual([name for name in members.keys() - EDITED if received.get(name) != members[name]], [])
                 sent += json.dumps(members)
         for part in '"ultrafast"', '"container": {', '"connector_gmail"', '"compaction_trigger"', '"bill_to": "self"', '"tabs"':
