@@ -146,7 +146,8 @@ impl ExportFile {
                 "{location}: expected the header `{header}`; export to a new file"
             ));
         }
-        let advice = "remove the line if it is damaged, or export to a file that contains only records";
+        let advice =
+            "end lines with LF or CRLF, remove a damaged one, or export to a file that contains only records";
         Failure::Failed(format!("{location}: expected a usage record; {advice}"))
     }
 }
@@ -322,6 +323,27 @@ mod tests {
             fs::write(&path, text).unwrap();
             let Err(Failure::Failed(message)) = export(&path, &[record(1)]) else { panic!("{location}") };
             assert!(message.contains(&format!("notes{location}expected a usage record")), "{message}");
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn last_line_that_is_more_than_an_unfinished_record_is_refused_and_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage");
+        let json = Format::JsonLines.line(&record(1)).unwrap().repeat(2);
+        let (header, row) = (Format::Csv.header().unwrap(), Format::Csv.line(&record(1)).unwrap());
+        let row = row.trim_end();
+        for text in [
+            json.replace('\n', "\r"),
+            json.replace('\n', ""),
+            format!("{header}\r\n{row}\r{row}\r"),
+            format!("{header}\r\n{row},paid"),
+            format!("{header}\r\n{}", row.replace("2026-12-25T19:00:00Z", "25.12.2026 19:00")),
+        ] {
+            fs::write(&path, &text).unwrap();
+            let Err(Failure::Failed(message)) = export(&path, &[]) else { panic!("{text}") };
+            assert!(message.contains("expected a usage record"), "{message}");
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
     }

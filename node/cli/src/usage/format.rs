@@ -171,16 +171,33 @@ impl Format {
         }
     }
 
-    /// Returns whether `text` can be the beginning of the line with this number.
+    /// Returns whether `text` can be the beginning of the line with this number, and of no more than that line.
     pub(super) fn can_begin(self, text: &[u8], number: u64) -> bool {
+        // What follows the zeros of a power failure can begin anywhere in a line.
+        let start = text.split(|byte| *byte == 0).next().unwrap_or_default();
         match self {
-            Self::JsonLines => text.starts_with(JSON_START) || JSON_START.starts_with(text),
+            Self::JsonLines => {
+                (text.starts_with(JSON_START) || JSON_START.starts_with(text))
+                    && serde_json::from_slice::<Identified<'_>>(start)
+                        .err()
+                        .is_none_or(|error| error.is_eof())
+            }
             _ if number > 1 => {
                 text.iter().take(ID_DIGITS).all(u8::is_ascii_hexdigit)
                     && text.get(ID_DIGITS).is_none_or(|byte| *byte == b',')
+                    && (self.read_csv(start).is_some() || self.is_unfinished_row(start))
             }
             _ => self.header().is_some_and(|header| header.as_bytes().starts_with(without_line_end(text))),
         }
+    }
+
+    /// Returns whether a row ends before its last column, or within the time there.
+    fn is_unfinished_row(self, row: &[u8]) -> bool {
+        let row = String::from_utf8_lossy(row);
+        let columns = self.header().map_or(0, |header| csv::fields(header).count());
+        let rest: Vec<_> = csv::fields(&row).skip(columns.saturating_sub(1)).collect();
+        let shape = rest.join(",").replace(|letter: char| letter.is_ascii_digit(), "0");
+        "0000-00-00T00:00:00".starts_with(&shape)
     }
 
     /// Returns the id and the amounts of a complete row.

@@ -78,14 +78,17 @@ impl Journal {
         };
         for (line, number) in text.split_inclusive(|byte| *byte == b'\n').zip(1_u64..) {
             let end = journal.length + line.len() as u64;
+            let entry = serde_json::from_slice(line);
+            let is_ended = line.ends_with(b"\n");
+            let is_unfinished = !is_ended && entry.as_ref().is_err_and(serde_json::Error::is_eof);
             // A power failure can leave zeros in place of any part of the last line.
-            if end == text.len() as u64 && (!line.ends_with(b"\n") || line.contains(&0)) {
+            if end == text.len() as u64 && (is_unfinished || line.contains(&0)) {
                 if let Some(file) = &journal.file {
                     file.set_length(journal.length).map_err(failed)?;
                 }
                 break;
             }
-            let entry = serde_json::from_slice(line).map_err(|_| {
+            let entry = entry.map_err(|_| {
                 Failure::Failed(format!(
                     "{name}:{number}: expected the state of events; repair the line, or delete the file, which \
                      holds the day's events for your decision"
@@ -93,6 +96,10 @@ impl Journal {
             })?;
             journal.apply(entry);
             journal.length = end;
+            if !is_ended && let Some(file) = &journal.file {
+                file.write_all_at(b"\n", end).map_err(failed)?;
+                journal.length += 1;
+            }
         }
         Ok(journal)
     }
@@ -182,7 +189,7 @@ mod tests {
         let first = fs::read(&path).unwrap().len();
         open().record(State::Sent, vec!["a".to_owned()]).unwrap();
         let whole = fs::read(&path).unwrap();
-        for length in first..whole.len() {
+        for length in first..whole.len() - 1 {
             for rest in [&b""[..], b"\0\0", b"\0]}\n"] {
                 fs::write(&path, [&whole[..length], rest].concat()).unwrap();
                 open().record(State::Sent, vec!["b".to_owned()]).unwrap();
@@ -192,5 +199,21 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn no_entry_is_lost_if_an_editor_has_changed_the_line_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("journal");
+        let open = || Journal::open(&*World::system().disk, &path, false);
+        open().unwrap().record(State::Sent, vec!["a".to_owned()]).unwrap();
+        fs::write(&path, fs::read_to_string(&path).unwrap().trim_end()).unwrap();
+        open().unwrap().record(State::Sent, vec!["b".to_owned()]).unwrap();
+        assert_eq!(["a", "b"].map(|id| open().unwrap().state(id)), [State::Sent; 2]);
+
+        let edited = fs::read_to_string(&path).unwrap().replace('\n', "\r");
+        fs::write(&path, &edited).unwrap();
+        assert!(open().is_err());
+        assert_eq!(fs::read_to_string(&path).unwrap(), edited);
     }
 }
