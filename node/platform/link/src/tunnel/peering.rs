@@ -225,6 +225,7 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
                 Ok(Some((connection, peer))) => {
                     admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await;
                 }
+                Err(PeeringError::Silent { .. }) => tracing::debug!(%from, "a handshake has timed out"),
                 Err(error) => refused(&limiter, from, error),
             }
         });
@@ -274,6 +275,7 @@ async fn handshake(
         {
             return Ok(None);
         }
+        Err(ConnectionError::TimedOut) => return Err(PeeringError::Silent { waited: CONNECT_DEADLINE }),
         Err(error) => return Err(PeeringError::Refused(close_text(&error))),
     };
     let peer = admitted(&connection, admit)?;

@@ -352,6 +352,26 @@ fn unfinished_handshakes_do_not_block_peers() {
 }
 
 #[test]
+fn handshake_that_times_out_is_not_reported_as_a_refused_peer() {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber =
+        tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(move || writer.clone());
+    let _guard = tracing::subscriber::set_default(subscriber.finish());
+    let text = || String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    run(async {
+        let at_node = endpoint(&identity(&authority("atlas"), "eu", "node-1"));
+        let address = at_node.local_addr().unwrap();
+        let _accepting =
+            task::spawn("accepting", accept(at_node, None, |_| Ok(()), |_, _| std::future::pending()));
+        let _silent = strangers(address, 1).await;
+        tokio::time::sleep(CONNECT_DEADLINE).await;
+        crate::testing::eventually("it times out", || text().contains("a handshake has timed out")).await;
+    });
+    assert!(!text().contains("refused a peer"), "{}", text());
+}
+
+#[test]
 fn unauthentic_packets_are_not_reported_as_refused_peers() {
     static LINES: AtomicUsize = AtomicUsize::new(0);
     let count_line = || {
