@@ -9,8 +9,8 @@ mod options;
 pub mod request_story;
 mod signals;
 mod silence;
-pub mod terminal;
 
+pub use graticule_node_base::terminal;
 pub use options::{AccessOptions, Origin, Target};
 pub use signals::stop_signal;
 pub use silence::{Silent, unless_silent};

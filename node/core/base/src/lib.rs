@@ -24,9 +24,11 @@ pub mod signer_key;
 pub mod size_limit;
 mod step_limit;
 pub mod template;
+pub mod terminal;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
+pub mod tls_alert;
 pub mod turns;
 pub mod utc;
 pub mod validation_outcome;

@@ -35,6 +35,16 @@ pub fn parse_decimal(digits: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
+/// Returns whether a number reads both as thousands and as a fraction with a needless zero, as `1.000` and `2.500` do.
+pub fn is_ambiguous_number(text: &str) -> bool {
+    let Some((whole, [b'0'..=b'9', b'0'..=b'9', b'0'])) =
+        text.split_once('.').map(|(whole, fraction)| (whole, fraction.as_bytes()))
+    else {
+        return false;
+    };
+    matches!(parse_decimal(whole.as_bytes()), Some(1..1_000))
+}
+
 /// Displays bytes as hexadecimal digits in lower case.
 #[derive(Debug, Clone, Copy)]
 pub struct Hex<'b>(pub &'b [u8]);
@@ -99,6 +109,16 @@ mod tests {
             ["", "+1", "-1", " 1", "1 ", "1,1", "0x1", "18446744073709551616", "0000000000000000000a"]
         {
             assert_eq!(parse_decimal(invalid.as_bytes()), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn point_is_ambiguous_only_where_it_could_separate_round_thousands() {
+        for text in ["1.000", "2.500", "999.990"] {
+            assert!(is_ambiguous_number(text), "{text}");
+        }
+        for text in ["1000", "1.0", "25.50", "1.125", "0.500", "1000.000", "1.0000", "v1.000", "10.100.0.1"] {
+            assert!(!is_ambiguous_number(text), "{text}");
         }
     }
 }

@@ -49,12 +49,12 @@ pub fn lower_case_name_bytes(text: &[u8]) -> usize {
     text.len() - rest.len()
 }
 
-/// Returns whether a JSON string can contain `text` without escapes.
+/// Returns whether a text has only printable ASCII characters that need no escape in a JSON string.
 #[inline]
 pub fn is_plain_json(text: &[u8]) -> bool {
     let is_plain = |block: &[u8; BLOCK_BYTES]| {
         let bytes = load(block);
-        (within(bytes, 0, b' ' - 1) | bytes.simd_eq(splat(b'"')) | bytes.simd_eq(splat(b'\\'))).none()
+        (!within(bytes, b' ', b'~') | bytes.simd_eq(splat(b'"')) | bytes.simd_eq(splat(b'\\'))).none()
     };
     if let Some(last) = text.last_chunk() {
         // The last 16 bytes may overlap the blocks that end before the last byte.
@@ -64,7 +64,7 @@ pub fn is_plain_json(text: &[u8]) -> bool {
         let [first, last] = [first, last].map(|half| u128::from(u64::from_ne_bytes(*half)));
         is_plain(&(first << 64 | last).to_ne_bytes())
     } else {
-        text.iter().all(|byte| !matches!(byte, ..b' ' | b'"' | b'\\'))
+        text.iter().all(|byte| !matches!(byte, ..b' ' | b'"' | b'\\' | 0x7f..))
     }
 }
 
@@ -177,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn only_quotes_backslashes_and_control_characters_need_escapes() {
+    fn only_visible_ascii_without_quotes_and_backslashes_is_plain() {
         assert!(is_plain_json(b""));
         for text in texts(b'a') {
-            let expected = text.iter().all(|byte| *byte >= 0x20 && !b"\"\\".contains(byte));
+            let expected = text.iter().all(|byte| (b' '..=b'~').contains(byte) && !b"\"\\".contains(byte));
             assert_eq!(is_plain_json(&text), expected, "{}", text.escape_ascii());
         }
     }
