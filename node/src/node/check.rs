@@ -110,6 +110,7 @@ impl<'a> Check<'a> {
         let (certificates, certificate_warnings) = self.certificate_faults(loaded, own);
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
+        warnings.extend(warnings::of_client_usage(self.world, self.config));
         warnings.extend(self.dns_warning(loaded));
         warnings.extend(self.archive_warning());
         warnings.extend(loaded.and_then(|loaded| self.collector_warning(&loaded.policy)));

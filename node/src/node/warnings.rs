@@ -1,7 +1,8 @@
 //! Finds problems of the configured certificates that `graticule check` reports as warnings. They do not
 //! prevent a start.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use graticule_node_config::config::NodeConfig;
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -15,6 +16,19 @@ pub(super) fn of_mesh(world: &World, config: &NodeConfig, is_usable: bool) -> Ve
     let own = is_usable.then(|| of_file(world, config, "mesh.certificate", &config.mesh.certificate));
     let authorities = of_file(world, config, "mesh.authorities", &config.mesh.authorities);
     own.into_iter().flatten().chain(authorities).collect()
+}
+
+/// Returns a warning for each certificate that this node presents to peers or collectors, but that is not for clients.
+pub(super) fn of_client_usage(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
+    let of_collectors =
+        config.otlp.iter().flat_map(|otlp| [&otlp.traces, &otlp.metrics, &otlp.logs]).flatten();
+    let of_collectors =
+        of_collectors.filter_map(|target| Some(("otlp.certificate", &target.client_certificate.as_ref()?.0)));
+    let files: BTreeSet<_> = of_collectors.chain([("mesh.certificate", &config.mesh.certificate)]).collect();
+    let warning = |(key, path): (&str, &PathBuf)| {
+        Some(config.places.warning(key, inspection::client_usage_warning(&*world.disk, path)?, RENEW))
+    };
+    files.into_iter().filter_map(warning).collect()
 }
 
 /// Appends the warnings about the certificates that clients are served to `found`, the diagnostics about

@@ -15,7 +15,7 @@ use http_body_util::Full;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -73,6 +73,34 @@ fn missing_certificate_is_reported_and_changed_files_are_reloaded() {
 }
 
 #[test]
+fn certificate_without_client_auth_is_named_by_check_and_its_alert_by_the_log() {
+    run_test(Duration::from_mins(1), async {
+        for (pool, line) in [
+            ("", "requests "),
+            ("protocol = 'http2'", "requests "),
+            ("check = { path = '/', interval = '1s', fall = 1 }", "fails its check"),
+        ] {
+            let (mut fleet, authority) = prepare(pool).await;
+            issue_for(&fleet, &authority, "one", vec![ExtendedKeyUsagePurpose::ServerAuth]);
+            issue(&fleet, &authority, "two");
+            let configuration = fleet.scratch("eu-central-1").join("node.toml").display().to_string();
+            let stderr = run(["check", &configuration]).await.succeeded().stderr;
+            assert!(stderr.contains("one/gateway.pem: lacks `clientAuth`"), "{stderr}");
+            assert!(!stderr.contains("two/gateway.pem"), "{stderr}");
+            start(&mut fleet).await;
+            eventually("the node logs the alert", LIMIT, async || {
+                assert!(presented(&fleet, "one").await.is_err());
+                let log = fleet.nodes[0].log();
+                let is_named =
+                    |found: &str| found.contains(line) && found.contains("TLS alert unsupported_certificate");
+                if log.lines().any(is_named) { Ok(()) } else { Err(log) }
+            })
+            .await;
+        }
+    });
+}
+
+#[test]
 fn document_cannot_reveal_a_private_key_through_errors() {
     run_test(Duration::from_mins(1), async {
         let (fleet, _) = prepare("").await;
@@ -119,8 +147,18 @@ async fn start(fleet: &mut Fleet) {
 
 /// Writes a new certificate `gateway` for a tenant, and returns it as DER.
 fn issue(fleet: &Fleet, authority: &Authority, tenant: &str) -> Bytes {
+    issue_for(fleet, authority, tenant, Vec::new())
+}
+
+fn issue_for(
+    fleet: &Fleet,
+    authority: &Authority,
+    tenant: &str,
+    usages: Vec<ExtendedKeyUsagePurpose>,
+) -> Bytes {
     let key = KeyPair::generate().expect("a key");
-    let params = CertificateParams::new([tenant.to_owned()]).expect("a name");
+    let mut params = CertificateParams::new([tenant.to_owned()]).expect("a name");
+    params.extended_key_usages = usages;
     let certificate = params.signed_by(&key, authority).expect("a certificate");
     let directory = fleet.scratch("keys").join(tenant);
     fs::create_dir_all(&directory).expect("a directory");

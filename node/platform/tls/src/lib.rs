@@ -3,4 +3,5 @@
 pub mod certificates;
 pub mod http_client;
 pub mod identity;
+pub mod received_alert;
 pub mod server_name;

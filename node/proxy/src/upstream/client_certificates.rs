@@ -36,7 +36,9 @@ impl ClientCertificateStore {
         let inspect = |id: &ClientCertificateId| {
             let files = self.files_of(id)?;
             load(world, &files).map_err(|problem| unusable(id, &problem))?;
-            Ok(inspection::warnings(&*world.disk, &files[0], world.clock.wall()))
+            let mut warnings = inspection::warnings(&*world.disk, &files[0], world.clock.wall());
+            warnings.extend(inspection::client_usage_warning(&*world.disk, &files[0]));
+            Ok(warnings)
         };
         let tenants = documents.tenants.iter();
         tenants.flat_map(|tenant| tenant.client_certificate_faults(&self.region, inspect)).collect()
@@ -78,6 +80,9 @@ impl ClientCertificateStore {
             Ok(certified) => {
                 tracing::info!(tenant = %id.tenant(), name = id.name(), "client certificate for backends loaded");
                 inspection::log_warnings(world, &files[0]);
+                if let Some(warning) = inspection::client_usage_warning(&*world.disk, &files[0]) {
+                    tracing::warn!(%warning, "certificates");
+                }
                 (Some(KeyPair { certified: Arc::new(certified), contents }), None)
             }
             Err(problem) => {

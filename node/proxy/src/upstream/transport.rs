@@ -7,6 +7,7 @@ use std::{fmt, io};
 use graticule_node_policy::policy::{BackendTls, Protocol};
 use graticule_node_routing::pool::Fault;
 use graticule_node_runtime::world::{Net, Stream};
+use graticule_node_tls::received_alert::ReceivedAlert;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
@@ -35,17 +36,27 @@ pub(super) enum ConnectError {
     Untrusted(io::Error),
 }
 
-/// Connects within `limit`, TLS handshake included.
+/// Connects within `limit`, TLS handshake included. `alert` gets the server's TLS alert, also one after the handshake.
 pub(super) async fn connect(
     net: &dyn Net,
     trust: &Trust,
     endpoint: &Endpoint,
     limit: Duration,
+    alert: &ReceivedAlert,
 ) -> Result<Stream, ConnectError> {
-    within(limit, establish(net, trust, endpoint)).await.unwrap_or(Err(ConnectError::TimedOut))
+    let result = within(limit, establish(net, trust, endpoint, alert)).await;
+    result.unwrap_or(Err(ConnectError::TimedOut)).inspect_err(|error| match error {
+        ConnectError::Untrusted(error) => alert.record(error),
+        _ => alert.clear(),
+    })
 }
 
-async fn establish(net: &dyn Net, trust: &Trust, endpoint: &Endpoint) -> Result<Stream, ConnectError> {
+async fn establish(
+    net: &dyn Net,
+    trust: &Trust,
+    endpoint: &Endpoint,
+    alert: &ReceivedAlert,
+) -> Result<Stream, ConnectError> {
     let stream = if let Some(server) = &endpoint.provider
         && let Some(proxy) = trust.proxy_for(server)
     {
@@ -58,7 +69,7 @@ async fn establish(net: &dyn Net, trust: &Trust, endpoint: &Endpoint) -> Result<
     };
     match &endpoint.tls {
         None => Ok(stream),
-        Some(tls) => Box::pin(secure(stream, trust, tls, endpoint.protocol)).await,
+        Some(tls) => Box::pin(secure(stream, trust, tls, endpoint.protocol, alert)).await,
     }
 }
 
@@ -67,6 +78,7 @@ async fn secure(
     trust: &Trust,
     tls: &BackendTls,
     protocol: Protocol,
+    alert: &ReceivedAlert,
 ) -> Result<Stream, ConnectError> {
     let untrusted = |error: &str| ConnectError::Untrusted(io::Error::other(error.to_owned()));
     let config = trust.config(tls, protocol);
@@ -79,7 +91,7 @@ async fn secure(
     if protocol == Protocol::Http2 && agreed != Some(b"h2") {
         return Err(untrusted("the backend does not support HTTP/2"));
     }
-    Ok(Box::new(stream))
+    Ok(alert.watch(stream))
 }
 
 impl ConnectError {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 use graticule_node_base::shares::{Lane, ShareLimits, payers};
+use graticule_node_base::tls_alert::TlsAlert;
 use graticule_node_base::turns::Turns;
 use graticule_node_policy::policy::{CheckKind, HealthCheck};
 
@@ -48,6 +49,8 @@ pub enum CheckFailure {
     Broken,
     /// The server has no trusted certificate for the name that the pool specifies.
     Untrusted,
+    /// The server ended the connection with this alert.
+    Alert(TlsAlert),
     /// The response had this status.
     Status(u16),
     /// A gRPC check did not return `SERVING`, but this gRPC status, or another health status if `None`.
@@ -223,6 +226,7 @@ impl fmt::Display for CheckFailure {
             Self::TimedOut => f.write_str("no answer in time"),
             Self::Broken => f.write_str("connection broken or answer not of the protocol"),
             Self::Untrusted => f.write_str("TLS failed: no trusted certificate for the expected name"),
+            Self::Alert(alert) => alert.fmt(f),
             Self::Status(status) => write!(f, "status {status}"),
             Self::Grpc(Some(status)) => write!(f, "gRPC status {status}"),
             Self::Grpc(None) => f.write_str("gRPC health is not SERVING"),

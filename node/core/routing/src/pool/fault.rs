@@ -1,6 +1,7 @@
 //! Reasons for failed requests at backends, with numbers that workers can share.
 
 use graticule_node_base::outcome::{http_status_of_grpc, read_grpc_status};
+use graticule_node_base::tls_alert::TlsAlert;
 
 /// Why a request failed at a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
@@ -17,6 +18,9 @@ pub enum Fault {
     /// The backend presented an unexpected certificate or protocol.
     #[display("TLS failed: no trusted certificate for the expected name")]
     Untrusted,
+    /// The backend ended a new connection with this alert.
+    #[display("{_0}")]
+    Alert(TlsAlert),
     /// The connection broke, or the response was malformed.
     #[display("connection broken or answer not of the protocol")]
     Broken,
@@ -31,7 +35,7 @@ pub enum Fault {
     Status(u16),
 }
 
-/// All faults without a status. Their numbers are their positions plus one.
+/// All faults without a status or an alert. Their numbers are their positions plus one.
 const PLAIN: [Fault; 7] = [
     Fault::Refused,
     Fault::ConnectTimedOut,
@@ -58,6 +62,7 @@ impl Fault {
     pub fn number(self) -> u32 {
         match self {
             Self::Status(status) => STATUS + u32::from(status),
+            Self::Alert(TlsAlert(code)) => ALERT + u32::from(code),
             plain => PLAIN.iter().position(|known| *known == plain).map_or(0, |at| at as u32 + 1),
         }
     }
@@ -67,12 +72,15 @@ impl Fault {
         let status =
             || number.checked_sub(STATUS).and_then(|status| Some(Self::Status(status.try_into().ok()?)));
         let plain = number.checked_sub(1).and_then(|at| PLAIN.get(at as usize).copied());
-        plain.or_else(status)
+        let alert =
+            || number.checked_sub(ALERT).and_then(|code| Some(Self::Alert(TlsAlert(code.try_into().ok()?))));
+        plain.or_else(alert).or_else(status)
     }
 
     /// Returns whether the content of a request can cause this at a healthy backend.
     pub fn may_be_provoked(self) -> bool {
         matches!(self, Self::Broken | Self::BrokenBody | Self::Late | Self::Status(_))
+            || matches!(self, Self::Alert(alert) if !alert.is_about_certificate())
     }
 
     /// Returns whether a connection alone shows that it is over.
@@ -86,6 +94,8 @@ impl Fault {
     }
 }
 
+/// Added to the code of an alert.
+const ALERT: u32 = 1 << 8;
 /// Added to a status; above the numbers of all other faults.
 const STATUS: u32 = 1 << 16;
 
@@ -103,7 +113,7 @@ mod tests {
     #[test]
     fn every_fault_has_a_unique_number() {
         let all = PLAIN.into_iter().chain([0, 500, 503, u16::MAX].map(Fault::Status));
-        for fault in all {
+        for fault in all.chain([1, u8::MAX].map(|code| Fault::Alert(TlsAlert(code)))) {
             assert_ne!(fault.number(), 0);
             assert_eq!(Fault::from_number(fault.number()), Some(fault));
         }

@@ -133,7 +133,8 @@ impl Sender {
                 self.count_failed(records.len());
                 let target = &self.dialer.target;
                 let advice = advice(target.protocol, target.url.port());
-                self.log_loss(&format!("{error}{advice}"), error.reason());
+                let alert = self.dialer.alert.get().map(|alert| alert.to_string());
+                self.log_loss(&alert.unwrap_or_else(|| format!("{error}{advice}")), error.reason());
                 return failure;
             }
         }

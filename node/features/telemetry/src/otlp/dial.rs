@@ -7,6 +7,7 @@ use std::time::Duration;
 use graticule_node_config::config::OtlpTarget;
 use graticule_node_runtime::world::{Stream, World};
 use graticule_node_tls::http_client::{Destinations, HttpClient, HttpError, ProxyUse, Server};
+use graticule_node_tls::received_alert::ReceivedAlert;
 use tokio::time::timeout;
 
 use super::credentials::Credentials;
@@ -19,6 +20,8 @@ pub(super) struct Dialer {
     has_unusable_files: bool,
     /// The addresses by the last successful lookup, beginning with the one that last accepted a connection.
     pub(super) addresses: Vec<SocketAddr>,
+    /// The TLS alert that has ended the last connection after its handshake.
+    pub(super) alert: ReceivedAlert,
 }
 
 impl Dialer {
@@ -26,22 +29,32 @@ impl Dialer {
         // A proxy would deliver the records to its own machine, which may be in another country.
         let proxy_use = if target.url.is_loopback() { ProxyUse::Never } else { ProxyUse::FromEnvironment };
         let http_client = HttpClient::new(world.clone(), Destinations::Any, proxy_use);
-        Self { world, target, credentials, http_client, has_unusable_files: false, addresses: Vec::new() }
+        Self {
+            world,
+            target,
+            credentials,
+            http_client,
+            has_unusable_files: false,
+            addresses: Vec::new(),
+            alert: ReceivedAlert::default(),
+        }
     }
 
     /// Opens a connection, with TLS if the endpoint has it. The caller must set a deadline.
     pub(super) async fn connect(&mut self) -> Result<Stream, HttpError> {
         self.reload_credentials();
+        self.alert.clear();
         let is_direct = self.http_client.proxy_for(&self.target.url).is_none();
         if is_direct {
             self.resolve().await?;
         }
         let server = Server { url: &self.target.url, tls: self.credentials.tls.as_ref(), networks: None };
-        if is_direct {
+        let stream = if is_direct {
             self.http_client.connect_directly(server, &mut self.addresses, CONNECT_TIMEOUT).await
         } else {
             self.http_client.connect(server).await
-        }
+        };
+        Ok(self.alert.watch(stream?))
     }
 
     /// Returns the value for the `Host` header, without the trailing dot of an absolute DNS name.

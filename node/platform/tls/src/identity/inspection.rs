@@ -1,5 +1,5 @@
-//! Finds problems in usable certificate files: certificates that are not valid now or expire soon, and
-//! ignored data.
+//! Finds problems in usable certificate files: certificates that are not valid now, expire soon or are not for
+//! clients, and ignored data.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -22,6 +22,17 @@ pub fn warnings(disk: &dyn Disk, path: &Path, now: SystemTime) -> Vec<String> {
     });
     let problems = dates.chain(pem::ignored_certificates(&contents));
     problems.map(|problem| format!("{}: {problem}", path.display())).collect()
+}
+
+/// Returns a warning if the first certificate in the file is not for TLS clients. It is no error, because some servers
+/// do not check that. `anyExtendedKeyUsage` is not enough for rustls.
+pub fn client_usage_warning(disk: &dyn Disk, path: &Path) -> Option<String> {
+    let certificates = pem::certificates(&disk.read(path, BYTES_MAX).ok()?, usize::MAX).ok()?;
+    let leaf = certificate::parse(certificates.first()?).ok()?;
+    let usage = leaf.extended_key_usage().ok()??;
+    let problem =
+        "lacks `clientAuth` in its extended key usage, so most servers refuse it as a client certificate";
+    (!usage.value.client_auth).then(|| format!("{}: {problem}", path.display()))
 }
 
 /// Logs the [`warnings`] about a file.
@@ -90,5 +101,20 @@ mod tests {
             );
         }
         assert_eq!(texts("hello", today()), Vec::<String>::new(), "an unusable file has no warnings");
+    }
+
+    #[test]
+    fn client_certificate_needs_client_auth_if_it_names_any_usage() {
+        use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
+        let machine = Machine::new();
+        let authority = authority("atlas");
+        for (usages, is_named) in
+            [(&[][..], false), (&[ServerAuth, ClientAuth], false), (&[ServerAuth], true), (&[Any], true)]
+        {
+            let issued = odd(&authority, |params| params.extended_key_usages = usages.to_vec());
+            machine.disk.put("shop.pem", &*issued.certificate);
+            let warning = client_usage_warning(&*machine.disk, "shop.pem".as_ref());
+            assert_eq!(warning.is_some(), is_named, "{usages:?}");
+        }
     }
 }

@@ -6,6 +6,7 @@ use graticule_node_policy::policy::{CheckKind, Protocol};
 use graticule_node_routing::pool::{CheckFailure, CheckTarget};
 use graticule_node_runtime::world::{Net, Stream};
 use graticule_node_tls::http_client;
+use graticule_node_tls::received_alert::ReceivedAlert;
 use http::header::{CONNECTION, HOST};
 use http::{Method, Version};
 use tokio::io::AsyncWriteExt;
@@ -17,12 +18,20 @@ use crate::upstream::transport::{self, ConnectError, Endpoint};
 
 /// Checks `target` once, on a separate connection.
 pub(super) async fn check(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<(), CheckFailure> {
-    let result = within(target.check.timeout, probe(net, trust, target)).await;
-    result.unwrap_or(Err(CheckFailure::TimedOut))
+    let alert = ReceivedAlert::default();
+    let result = within(target.check.timeout, probe(net, trust, target, &alert)).await;
+    result
+        .unwrap_or(Err(CheckFailure::TimedOut))
+        .map_err(|failure| alert.get().map_or(failure, CheckFailure::Alert))
 }
 
-async fn probe(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<(), CheckFailure> {
-    let mut stream = connect(net, trust, target).await?;
+async fn probe(
+    net: &dyn Net,
+    trust: &Trust,
+    target: &CheckTarget,
+    alert: &ReceivedAlert,
+) -> Result<(), CheckFailure> {
+    let mut stream = connect(net, trust, target, alert).await?;
     if target.check.proxy_protocol {
         stream.write_all(&proxy_protocol::encode(None)).await.map_err(|_| CheckFailure::Unreachable)?;
     }
@@ -42,7 +51,12 @@ async fn probe(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<(),
     if status.is_success() { Ok(()) } else { Err(CheckFailure::Status(status.as_u16())) }
 }
 
-async fn connect(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<Stream, CheckFailure> {
+async fn connect(
+    net: &dyn Net,
+    trust: &Trust,
+    target: &CheckTarget,
+    alert: &ReceivedAlert,
+) -> Result<Stream, CheckFailure> {
     let protocol = match &target.check.kind {
         CheckKind::Http { protocol, .. } => *protocol,
         CheckKind::Tcp => Protocol::Http1,
@@ -50,7 +64,7 @@ async fn connect(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<S
     };
     let endpoint =
         Endpoint { address: target.address, protocol, tls: target.check.tls.clone(), provider: None };
-    let connected = transport::connect(net, trust, &endpoint, target.check.timeout).await;
+    let connected = transport::connect(net, trust, &endpoint, target.check.timeout, alert).await;
     connected.map_err(|error| match error {
         ConnectError::Unreachable(_) | ConnectError::NoDescriptor => CheckFailure::Unreachable,
         ConnectError::TimedOut => CheckFailure::TimedOut,

@@ -75,9 +75,11 @@ impl AttemptReport {
     }
 
     pub(super) fn handle_failure(mut self, failure: Failure) {
-        self.fault = match failure.fault() {
-            Some(Fault::Unreachable) => Some(self.handle.unreachable(self.member)),
-            fault => fault,
+        let alert = self.handle.backend(self.member).and_then(|backend| backend.alert.get());
+        self.fault = match (failure.fault(), alert) {
+            (Some(Fault::Unreachable), None) => Some(self.handle.unreachable(self.member)),
+            (Some(Fault::Unreachable | Fault::Broken), Some(alert)) => Some(Fault::Alert(alert)),
+            (fault, _) => fault,
         };
         if self.fault.is_some() {
             self.delivery.end_with(failure.reason.row().status);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 use graticule_node_routing::pool::{Fault, PeakEwma};
+use graticule_node_tls::received_alert::ReceivedAlert;
 
 use super::connection::Connection;
 use super::http2::Http2Connections;
@@ -39,6 +40,8 @@ pub(super) struct Backend {
     pub(super) unserved_share: Cell<f32>,
     /// Why the last attempt to connect failed.
     unreachable: Cell<Fault>,
+    /// The TLS alert that has ended the last new connection.
+    pub(super) alert: ReceivedAlert,
     /// Idle HTTP/1.1 connections. The most recently used one is last, and is taken first.
     idle: RefCell<Vec<Idle>>,
 }
@@ -105,6 +108,7 @@ impl Backends {
             ewma: Cell::default(),
             unserved_share: Cell::default(),
             unreachable: Cell::new(Fault::Unreachable),
+            alert: ReceivedAlert::default(),
             idle: RefCell::default(),
         };
         let mut known = self.by_endpoint.borrow_mut();

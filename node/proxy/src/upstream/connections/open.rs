@@ -36,7 +36,8 @@ impl Connections {
         let endpoint = &backend.endpoint;
         let connect = async {
             let descriptor = self.take_descriptor().await.ok_or(ConnectError::NoDescriptor)?;
-            Ok((transport::connect(&*self.world.net, &self.trust, endpoint, limit).await?, descriptor))
+            let stream = transport::connect(&*self.world.net, &self.trust, endpoint, limit, &backend.alert);
+            Ok((stream.await?, descriptor))
         };
         let opened = match endpoint.protocol {
             Protocol::Http1 => open_http1(connect, backend.idle_timeout).await.map_err(Some),
