@@ -7,6 +7,7 @@ mod cluster;
 mod election;
 mod health;
 mod leader;
+mod log;
 mod publish;
 mod queue;
 mod repair_job;
@@ -44,7 +45,7 @@ enum Command {
 async fn main() -> ExitCode {
     let arguments: Arguments = graticule_cli_common::help::parse(program());
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| log::EscapedStderr).init();
     // It fails only if there is one already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let result = match arguments.command {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures_util::future::{OptionFuture, join_all};
+use graticule_cli_common::terminal::printable;
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{
     Addresses, CONTROLLER_NAME, ListenerName, NginxConfig, PoolDefaults, Settings, withdrawals,
@@ -192,7 +193,7 @@ async fn dry_run(environment: &Environment) -> anyhow::Result<ExitCode> {
     let lines = withdrawals(&cluster.resources, settings, &documents);
     for line in &lines {
         // Resources must not control the terminal.
-        writeln!(io::stdout(), "{}", line.replace(char::is_control, " "))?;
+        writeln!(io::stdout(), "{}", printable(&line))?;
     }
     Ok(ExitCode::from(u8::from(!lines.is_empty())))
 }

@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use graticule_node_base::terminal::is_unprintable;
+
 use super::suggestions::nearest;
 
 mod diagnostic;
@@ -308,10 +310,9 @@ pub fn shortened(text: &str) -> String {
     if text.chars().nth(TEXT_SHOWN_CHARS_MAX).is_some() { format!("{shown}...") } else { shown }
 }
 
-/// Replaces control characters, so that a document cannot send escape sequences to the operator's
-/// terminal.
+/// Replaces control and bidirectional characters, so that a document cannot control the operator's terminal.
 fn visible(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
+    text.replace(is_unprintable, "\u{fffd}")
 }
 
 /// Maximum number of diagnostics of one document.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
+use graticule_node_base::terminal::escaped;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// A queue of log lines. Writing to it never blocks: lines that do not fit are dropped and counted.
@@ -55,7 +56,9 @@ fn write(mut out: impl Write, messages: &Receiver<Message>, lost: &AtomicU64) {
     while let Ok(message) = messages.recv() {
         match message {
             Message::Line(line) => {
-                if out.write_all(&line).is_err() {
+                // The library escapes only some characters, and none in a field that is displayed.
+                let line = escaped(&String::from_utf8_lossy(&line));
+                if out.write_all(line.as_bytes()).is_err() {
                     lost.fetch_add(1, Ordering::Relaxed);
                 }
             }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 
+use graticule_cli_common::terminal::printable;
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{Objection, Preview, PreviewInput, Subject, is_loss};
 use serde::Serialize;
@@ -101,14 +102,13 @@ impl fmt::Display for Report {
             return Ok(());
         }
         // Manifests must not control the terminal.
-        let shown = |text: &str| text.replace(char::is_control, " ");
         for Checked { kind, namespace, name, verdict, findings, .. } in
             self.ingresses.iter().chain(&self.routes)
         {
             let suffix = if *kind == Kind::Ingress.name() { String::new() } else { format!(" ({kind})") };
-            writeln!(f, "{verdict}  {}/{}{suffix}", shown(namespace), shown(name))?;
+            writeln!(f, "{verdict}  {}/{}{suffix}", printable(namespace), printable(name))?;
             for finding in findings {
-                writeln!(f, "       {}", shown(&finding.message))?;
+                writeln!(f, "       {}", printable(&finding.message))?;
             }
         }
         writeln!(f)?;
@@ -122,6 +122,6 @@ impl fmt::Display for Report {
         if self.assumes_references {
             writeln!(f, "Services and Secrets that were not read are assumed to exist.")?;
         }
-        self.remarks.iter().try_for_each(|remark| writeln!(f, "{}", shown(remark)))
+        self.remarks.iter().try_for_each(|remark| writeln!(f, "{}", printable(remark)))
     }
 }

@@ -5,6 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use graticule_node_base::terminal::is_unprintable;
 use graticule_node_base::text::{Ipv4Text, is_plain_json};
 
 /// A key with the punctuation around it, as literals: each is copied in one operation of known length.
@@ -161,20 +162,16 @@ impl<'o> Object<'o> {
     }
 }
 
-/// Writes a quoted string with escapes.
+/// Writes a quoted string, with escapes also for the characters that would control a terminal.
 #[cold]
 fn escape(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    for byte in text.iter().copied() {
-        match byte {
-            b'"' => out.extend_from_slice(b"\\\""),
-            b'\\' => out.extend_from_slice(b"\\\\"),
-            control @ ..b' ' => {
-                let digits = [control >> 4, control & 15].map(|nibble| DIGITS[usize::from(nibble)]);
-                out.extend_from_slice(b"\\u00");
-                out.extend_from_slice(&digits);
-            }
-            byte => out.push(byte),
+    for letter in String::from_utf8_lossy(text).chars() {
+        match letter {
+            '"' => out.extend_from_slice(b"\\\""),
+            '\\' => out.extend_from_slice(b"\\\\"),
+            _ if is_unprintable(letter) => out.extend(format!("\\u{:04x}", u32::from(letter)).bytes()),
+            _ => out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes()),
         }
     }
     out.push(b'"');
@@ -195,7 +192,7 @@ static THREE_DIGITS: [[u8; 3]; 1_000] = {
     }
     digits
 };
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
+const DIGITS: &[u8; 10] = b"0123456789";
 
 #[cfg(test)]
 mod tests {
@@ -226,6 +223,12 @@ mod tests {
                 assert_eq!(parsed.as_bytes(), text);
             }
         }
+    }
+
+    #[test]
+    fn characters_that_control_a_terminal_are_escaped() {
+        let text = written(|object, key| object.text(key, "/\u{e9}\u{7f}\u{9b}\u{202e}"));
+        assert_eq!(text, "\"/\u{e9}\\u007f\\u009b\\u202e\"");
     }
 
     #[test]

@@ -67,3 +67,14 @@ fn finish_waits_for_last_lines_for_limited_time() {
     lines.finish();
     assert_eq!(LOST.load(Ordering::Relaxed), 1, "the reader is gone");
 }
+
+#[test]
+fn characters_that_control_a_terminal_are_escaped() {
+    static LOST: AtomicU64 = AtomicU64::new(0);
+    let (sender, messages) = sync_channel(1);
+    sender.send(Message::Line("path=/\u{1b}\u{202e}\n".as_bytes().into())).unwrap();
+    drop(sender);
+    let mut out = Vec::new();
+    write(&mut out, &messages, &LOST);
+    assert_eq!(out, b"path=/\\u001b\\u202e\n");
+}
