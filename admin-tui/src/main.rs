@@ -12,8 +12,8 @@ fn main() -> ExitCode {
     match options.completions.map_or_else(|| console::run(&options), write_completions) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // The error may contain text from a server, so control characters are removed.
-            let text = error.to_string().replace(|letter: char| letter.is_control() && letter != '\n', " ");
+            // The error may contain text from a server, so control characters are escaped.
+            let text = graticule_cli_common::terminal::escaped(&error.to_string());
             let _ = writeln!(std::io::stderr(), "graticule-tui: {text}");
             ExitCode::FAILURE
         }

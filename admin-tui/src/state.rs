@@ -65,7 +65,7 @@ pub enum Link {
     Connecting,
     /// Connected to this address.
     Connected(String),
-    /// The connection to this address failed with this error. The next address is tried.
+    /// This address has failed, and this text, which names it, says why. The next address is tried.
     Lost(String, String),
 }
 

@@ -158,7 +158,7 @@ fn header(state: &State) -> Line<'static> {
 fn connection_text(state: &State) -> (String, Level) {
     match &state.link {
         Link::Connecting => ("connecting".to_owned(), Level::Warning),
-        Link::Lost(url, error) => (format!("no connection to {url}: {error}"), Level::Error),
+        Link::Lost(_, why) => (why.clone(), Level::Error),
         Link::Connected(url) => match &state.shown().health {
             Some(health) => (format!("{} in {}, {url}", health.node, health.region), Level::Normal),
             None => (url.clone(), Level::Normal),

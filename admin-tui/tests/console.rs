@@ -561,7 +561,7 @@ fn operator_switches_between_fleets() {
     terminal.shows(&["read-only mode"]);
     // This would connect if the first fleet's token were sent.
     terminal.enter(":context anonymous");
-    terminal.shows(&["[anonymous]", "no connection", "no data yet"]);
+    terminal.shows(&["[anonymous]", "responds: ", "no data yet"]);
     terminal.enter(":ctx lone");
     terminal.shows(&["[lone]", "lone-1 eu-central alive"]);
     terminal.press("d");

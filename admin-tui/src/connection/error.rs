@@ -55,9 +55,10 @@ impl NodeError {
         Self::Transport(error.into())
     }
 
-    /// Describes why there is no connection to `address`, and what to do if that is known.
+    /// Describes why `address` cannot be used, and what to do if that is known.
     pub(super) fn with_advice(&self, address: &str) -> String {
         let fault = match self {
+            Self::Api(error) => return format!("{address} responds: {error}"),
             Self::Transport(error) if address.starts_with("https://") => {
                 ConnectionFault::of_handshake(&**error)
             }
@@ -67,7 +68,8 @@ impl NodeError {
             }
             _ => None,
         };
-        fault.map_or_else(|| self.to_string(), |fault| format!("{self}; {}", fault.advice()))
+        let advice = fault.map_or_default(|fault| format!("; {}", fault.advice()));
+        format!("no connection to {address}: {self}{advice}")
     }
 }
 

@@ -73,7 +73,8 @@ async fn refusal(path: &'static str, status: u16, kind: &str, subscriptions: Sub
 #[tokio::test]
 async fn token_with_too_few_rights_is_reported_with_the_reason() {
     let event = refusal("/v1/session", 403, "role", Subscriptions::default()).await;
-    assert!(matches!(&event, Event::Link(Link::Lost(_, error)) if error == "No: why"), "{event:?}");
+    let Event::Link(Link::Lost(address, why)) = event else { panic!("{event:?}") };
+    assert_eq!(why, format!("{address} responds: No: why"));
 }
 
 #[tokio::test]
@@ -210,5 +211,6 @@ async fn node_that_falls_silent_is_left_for_the_next_one() {
     let channels = ConnectionChannels { subscriptions, commands, events };
     let links =
         tokio::select! { links = collect => links, ended = run(access, channels) => panic!("{ended:?}") };
-    assert_eq!(links, [&*addresses[0], "the admin API did not answer in time", &*addresses[1]]);
+    let lost = format!("no connection to {}: the admin API did not answer in time", addresses[0]);
+    assert_eq!(links, [&*addresses[0], &*lost, &*addresses[1]]);
 }

@@ -27,9 +27,9 @@ pub enum ConsoleError {
     CreateRecording { path: PathBuf, error: io::Error },
     #[error("cannot write the recording: {0}")]
     WriteRecording(io::Error),
-    /// Every address has failed before a snapshot was complete. This is the last one.
-    #[error("no connection to {address}: {cause}")]
-    NoConnection { address: String, cause: String },
+    /// Every address has failed before a snapshot was complete. This describes the last failure.
+    #[error("{0}")]
+    NoUsableAddress(String),
     /// The data of a snapshot has not arrived in time.
     #[error(transparent)]
     Late(Silent),

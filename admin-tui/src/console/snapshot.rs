@@ -26,9 +26,7 @@ pub(super) async fn load(state: &mut State, access: Access) -> Result<(), Consol
     };
     let is_late = timeout(time, complete).await.ok().transpose()?.is_none();
     match &state.link {
-        Link::Lost(address, cause) => {
-            Err(ConsoleError::NoConnection { address: address.clone(), cause: cause.clone() })
-        }
+        Link::Lost(_, why) => Err(ConsoleError::NoUsableAddress(why.clone())),
         _ if is_late => Err(ConsoleError::Late(Silent)),
         Link::Connecting | Link::Connected(_) => Ok(()),
     }

@@ -56,7 +56,7 @@ pub(crate) fn connected() -> Event {
 }
 
 pub(crate) fn lost() -> Event {
-    Event::Link(Link::Lost(URL.into(), "connection refused".into()))
+    Event::Link(Link::Lost(URL.into(), format!("no connection to {URL}: connection refused")))
 }
 
 fn answer(answer: Answer) -> Event {
