@@ -27,7 +27,7 @@ pub(super) async fn get(
     let report = match query.node.filter(|node| *node != state.peers.node) {
         None => own_report(&state).await?,
         Some(node) => state.peers.ask(&node, &GetDebugReport, bearer(&headers)).await.map_err(|error| {
-            let detail = format!("cannot ask `{node}`: {error}; if it runs, call its own admin address");
+            let detail = format!("cannot ask `{node}`: {error}; if it runs and you have not tried its own admin address, call that");
             ProblemKind::NoReport.with(detail)
         })?,
     };

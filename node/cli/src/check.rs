@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::documents::Documents;
+use graticule_node_editing::from_toml;
 use graticule_node_policy::document::{FieldCheck, FleetDocument, check_fleet, check_plan};
-use graticule_node_reader::diagnostics::{Diagnostic, refuse_hazards};
+use graticule_node_policy::policy::PlanName;
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, refuse_hazards};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use serde::Serialize;
@@ -124,12 +126,25 @@ fn tenant(path: &Path, source: &Source) -> Checked {
     let files = Some(documents.file_reader());
     let (document, mut found) =
         documents.valid_plans().check_tenant_with_files(source, fleet.as_deref(), files);
+    if found.iter().any(|found| found.cause == Cause::UnknownBase)
+        && let Some(errors) = errors_of_plan(&documents, source)
+    {
+        return Err(errors);
+    }
     found.extend(document.iter().flat_map(|document| FieldCheck::default().tenant(document)));
     checked(
         path,
         document.map(|document| format!("tenant `{}`{}", document.id(), caveat(fleet.as_deref()))),
         found,
     )
+}
+
+/// Returns the errors of the plan that a tenant names, if that has a file. The tenant would only report it as unknown.
+fn errors_of_plan(documents: &Documents, tenant: &Source) -> Option<Vec<Diagnostic>> {
+    let keys = from_toml(str::from_utf8(&tenant.text).ok()?).ok()?;
+    let name: PlanName = keys.get("plan")?.as_str()?.parse().ok()?;
+    let path = documents.fleet().with_file_name(format!("plans/{name}.toml"));
+    plan(&path, &super::source(&path).ok()?).err()
 }
 
 fn plan(path: &Path, source: &Source) -> Checked {
@@ -262,5 +277,19 @@ mod tests {
         std::fs::write(home.path().join("fleet.toml"), "version = ").unwrap();
         assert!(!checked("fleet.toml").unwrap_err().is_empty());
         assert!(checked(tenant).unwrap().contains("not compared with a fleet document"));
+    }
+
+    #[test]
+    fn tenant_of_an_invalid_plan_gets_the_errors_of_that_plan() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("plans")).unwrap();
+        let path = home.path().join("tenants/acme.toml");
+        let source = Source::new("acme.toml", "version = 1\nid = 'acme'\nplan = 'pro'");
+        let errors = || format!("{:?}", tenant(&path, &source).unwrap_err());
+        assert!(errors().contains("unknown plan `pro`"), "{}", errors());
+        std::fs::write(home.path().join("plans/pro.toml"), "\"a\u{202e}\" = 1").unwrap();
+        let errors = errors();
+        assert!(errors.contains("pro.toml") && !errors.contains("unknown plan"), "{errors}");
+        assert!(errors.contains("a\u{fffd}"), "{errors}");
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn run(ConsumerCommand::Key { name, json }: &ConsumerCommand) -> Resu
         return output::print_json(&serde_json::json!({ "key": key, "sha256": sha256 }));
     }
     output::print_error(format_args!("the key, which is shown only once: {key}"));
-    output::print(entry(name.as_ref(), &sha256));
+    output::print_appendable(&entry(name.as_ref(), &sha256));
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use graticule_node_tls::identity::ca::{self, Authority};
 
 use super::invitation::CONFIGURATION_LINK;
 use super::new_files::{CreatedFiles, NewFile};
-use super::output::{print, print_error};
+use super::output::{print, print_error, quote};
 use super::{Failure, display_path, mesh_address, node_config, schema};
 
 /// Write starter documents and a node's configuration.
@@ -60,7 +60,7 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
     let certificates = directory.join("certificates");
     print_error(format_args!(
         "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
-        display_path(&certificates)
+        quote(&certificates)
     ));
     Ok(())
 }
@@ -121,7 +121,7 @@ fn init_with_certificate(
         "other nodes will dial {}; keep {} off the nodes\nnext, start the node: graticule node --config {}",
         mesh.advertise,
         display_path(&authority_directory.join("ca.key")),
-        display_path(&path)
+        quote(&path)
     ));
     Ok(())
 }

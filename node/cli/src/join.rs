@@ -17,7 +17,7 @@ use toml::{Table, Value};
 use super::client::block_on;
 use super::invitation::{ADMIN_CERTIFICATES, ADMIN_PORT, Invitation, Machine, STANDARD_INPUT};
 use super::new_files::{CreatedFiles, NewFile};
-use super::output::{print, print_error};
+use super::output::{print, print_error, quote};
 use super::run::split_setting;
 use super::{Failure, Wiring, display_path, mesh_address, node_config, schema, source};
 
@@ -88,7 +88,7 @@ pub(super) fn run(options: &JoinOptions, wiring: Wiring) -> Result<(), Failure> 
     if is_service {
         service::start()?;
     }
-    let start = format!("graticule node --config {}", display_path(&path));
+    let start = format!("graticule node --config {}", quote(&path));
     let state = match &invitation.machine {
         Some(machine) if is_service || is_running => {
             block_on(arrival::wait(&config, machine))??;

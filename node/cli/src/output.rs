@@ -1,12 +1,14 @@
 //! The output and exit status of commands, of this program and of the simulator.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
+use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-use graticule_cli_common::terminal::{is_unprintable, printable};
+use graticule_cli_common::terminal::{escaped, printable};
 use graticule_node_base::words;
 use serde::Serialize;
 
@@ -40,19 +42,29 @@ pub fn result(program: &str, result: Result<(), Failure>) -> ExitCode {
         Err(Failure::Found) => ExitCode::from(1),
         Err(Failure::Unenforced) => ExitCode::from(3),
         Err(Failure::Failed(message)) => {
-            // If standard error is closed, the failure cannot be reported.
-            let _ = writeln!(io::stderr(), "{program}: {message}");
+            print_error(format_args!("{program}: {message}"));
             ExitCode::from(2)
         }
     }
 }
 
-/// Prints lines to standard output. A closed pipe is not a failure; [`result`] reports other errors.
+/// Prints lines to standard output, with escapes for the characters that would control a terminal. A closed pipe is
+/// not a failure; [`result`] reports other errors.
 pub fn print(text: impl fmt::Display) {
-    if let Err(error) = writeln!(io::stdout().lock(), "{text}") {
+    if let Err(error) = io::stdout().write_all(escaped(&format!("{text}\n")).as_bytes()) {
         // Only the first error is reported.
         let _ = LOST.set(error);
     }
+}
+
+/// Prints lines that may be appended to a file whose last line has no end. Such a file is open only for writing, so
+/// any that is not empty gets a line end first.
+pub(super) fn print_appendable(text: &str) {
+    let output = io::stdout().as_fd().try_clone_to_owned().and_then(|output| File::from(output).metadata());
+    if output.is_ok_and(|output| output.is_file() && output.len() > 0) {
+        print("");
+    }
+    print(text);
 }
 
 /// Returns whether printing has failed, for example because the reader of a pipe has ended.
@@ -62,9 +74,10 @@ pub(super) fn is_output_closed() -> bool {
 
 static LOST: OnceLock<io::Error> = OnceLock::new();
 
-/// Prints a finding to standard error.
+/// Prints a finding to standard error, with the escapes of [`print`].
 pub fn print_error(text: impl fmt::Display) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    // If standard error is closed, nothing can be reported.
+    let _ = io::stderr().write_all(escaped(&format!("{text}\n")).as_bytes());
 }
 
 /// Returns whether an operator at a terminal can answer questions.
@@ -88,21 +101,9 @@ pub(super) fn is_confirmed(question: &str) -> Result<bool, Failure> {
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     let text =
         serde_json::to_string(value).map_err(|error| Failure::with_cause("cannot write JSON", error))?;
-    print(escaped(&text));
+    // Between the tokens of a raw value, an escape would be invalid.
+    print(text.replace('\r', " "));
     Ok(())
-}
-
-fn escaped(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for letter in json.chars() {
-        // White space between the tokens of a raw value is not part of a string.
-        if letter > ' ' && is_unprintable(letter) {
-            let _ = write!(escaped, "\\u{:04x}", u32::from(letter));
-        } else {
-            escaped.push(letter);
-        }
-    }
-    escaped
 }
 
 /// Returns a path as one word of a shell.
@@ -146,6 +147,8 @@ const ANSWER_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {
+    use graticule_cli_common::terminal::is_unprintable;
+
     use super::*;
 
     #[test]

@@ -17,7 +17,7 @@ use toml::Value;
 
 use super::invitation::CONFIGURATION_LINK;
 use super::new_files::{CreatedFiles, NewFile};
-use super::output::print_error;
+use super::output::{print_error, quote};
 use super::run::{self, NodeOptions};
 use super::{Failure, Wiring, display_path, mesh_address};
 
@@ -178,7 +178,7 @@ impl ServeOptions {
             return Err(Failure::Failed(format!(
                 "{} was edited or removed, so --host and --backend cannot be applied; change them there, and run: graticule node --config {}",
                 display_path(&path),
-                display_path(&self.dir.join("node.toml"))
+                quote(&self.dir.join("node.toml"))
             )));
         };
         #[expect(clippy::disallowed_methods, reason = "a document is not a store")]

@@ -187,14 +187,17 @@ fn refused(reload: &Reload) -> Option<String> {
     Some(format!("\n{what}: refused for {seconds} s. {consequence}:\n{errors}"))
 }
 
-/// Returns the table of the addresses for clients, as far as the responding node knows them.
+/// Returns the table of the addresses for clients. A node knows only its own, and a peer's empty row would say that it has none.
 fn listeners(nodes: &[Node]) -> String {
     let row = |node: &Node| {
         let [http, https, quic] = [node.http, node.https, node.http3]
             .map(|address| address.map_or_else(|| "-".to_owned(), |address| address.to_string()));
         vec![node.name.to_string(), http, https, quic]
     };
-    table(&["NODE", "HTTP", "HTTPS", "HTTP/3"], &nodes.iter().map(row).collect::<Vec<_>>())
+    table(
+        &["NODE", "HTTP", "HTTPS", "HTTP/3"],
+        &nodes.iter().filter(|node| node.http.is_some()).map(row).collect::<Vec<_>>(),
+    )
 }
 
 /// Enough to tell two digests apart, and as many as the console shows.
@@ -266,13 +269,12 @@ mod tests {
     }
 
     #[test]
-    fn listeners_are_shown_by_protocol() {
+    fn only_known_listeners_are_shown_by_protocol() {
         let address = "127.0.0.1:443".parse().ok();
         let this = Node { http: "127.0.0.1:80".parse().ok(), https: address, http3: address, ..node("eu-1") };
         let expected = "\
 NODE  HTTP          HTTPS          HTTP/3
-eu-1  127.0.0.1:80  127.0.0.1:443  127.0.0.1:443
-eu-2  -             -              -";
+eu-1  127.0.0.1:80  127.0.0.1:443  127.0.0.1:443";
         assert_eq!(listeners(&[this, node("eu-2")]), expected);
     }
 

@@ -49,7 +49,7 @@ pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
     }
     let Secret { text: token, sha256 } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     output::print_error(format_args!("the token, which is shown only once: {token}"));
-    output::print(options.entry(&sha256));
+    output::print_appendable(&options.entry(&sha256));
     Ok(())
 }
 

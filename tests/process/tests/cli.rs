@@ -236,6 +236,30 @@ fn check_validates_the_files_that_a_configuration_names() {
 }
 
 #[test]
+fn entries_can_be_appended_to_a_file_without_a_final_line_end() {
+    let home = TempDir::new().unwrap();
+    let path = home.path().join("appended");
+    for arguments in ["consumer key", "consumer key web", "token --name a --role viewer"] {
+        fs::write(&path, "# last").unwrap();
+        let file = fs::File::options().append(true).open(&path).unwrap();
+        let ran = Command::new(graticule()).args(arguments.split(' ')).stdout(file).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+        let text = fs::read_to_string(&path).unwrap();
+        assert!(text.starts_with("# last\n") && text.lines().count() > 1, "{text}");
+    }
+}
+
+#[test]
+fn printed_command_quotes_its_path() {
+    run_test(QUICK, async {
+        let home = TempDir::new().unwrap();
+        let folder = home.path().join("My Projects").display().to_string();
+        let ran = run(["init", &folder, "--node", "eu-1", "--region", "eu-central"]).await.succeeded();
+        assert!(ran.stderr.contains(&format!("--out '{folder}/")), "{}", ran.stderr);
+    });
+}
+
+#[test]
 fn check_validates_all_certificates_of_a_node_whose_documents_are_in_a_history() {
     run_test(QUICK, async {
         let fleet = Fleet::prepare(plan().certificate(&["shop.example"])).await;

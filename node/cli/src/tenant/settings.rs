@@ -1,5 +1,6 @@
 //! The keys of a tenant's document on the command line.
 
+use graticule_node_base::text::is_ambiguous_number;
 use graticule_node_editing::{METADATA, Object, from_toml};
 use serde_json::{Value, json};
 
@@ -45,6 +46,9 @@ impl Settings {
             let parts = parts(key)?;
             // An id such as 007 or 1e3 must not become a number.
             let is_text = parts.len() > 1 && parts[0] == METADATA;
+            if !is_text {
+                numbers(written, value.is_some()).try_for_each(check_number)?;
+            }
             let value = value.filter(|value| !is_text || value.is_string());
             set(&mut document, &parts, value.unwrap_or_else(|| written.into()));
         }
@@ -66,6 +70,22 @@ impl Settings {
         }
         Ok(patch)
     }
+}
+
+/// Refuses a number such as `1.000`, which many people write for a thousand.
+pub(super) fn check_number(written: &str) -> Result<(), Failure> {
+    if !is_ambiguous_number(written) {
+        return Ok(());
+    }
+    let (thousands, fraction) =
+        (written.replace('.', ""), written.trim_end_matches('0').trim_end_matches('.'));
+    Err(Failure::Failed(format!("`{written}` is ambiguous; write {thousands} or {fraction}")))
+}
+
+/// Returns the words of a value that can be numbers: in TOML those outside strings, and otherwise the size of a quota.
+fn numbers(written: &str, is_toml: bool) -> impl Iterator<Item = &str> {
+    let bare = if is_toml { written } else { written.split_once('/').map_or("", |(size, _)| size) };
+    bare.split(['"', '\'']).step_by(2).flat_map(|part| part.split([' ', ',', '=', '[', ']', '{', '}']))
 }
 
 /// Splits a dotted key, in which a part with dots has quotes as in TOML.
@@ -143,6 +163,20 @@ mod tests {
                 Settings { keys: vec![wrong.to_owned()], ..Settings::default() }.patch(&[]).is_err(),
                 "{wrong}"
             );
+        }
+    }
+
+    #[test]
+    fn point_that_may_separate_thousands_is_refused() {
+        let patch = |key: &str| Settings { keys: vec![key.to_owned()], ..Settings::default() }.patch(&[]);
+        for key in
+            ["values.budgets.calls=1.000", "budgets.a.quota=1.000/month", "budgets.a={ burst = 1.000 }"]
+        {
+            let Err(Failure::Failed(message)) = patch(key) else { panic!("{key}") };
+            assert_eq!(message, "`1.000` is ambiguous; write 1000 or 1");
+        }
+        for key in ["values.budgets.cost=25.50", "metadata.version=1.000", "a='1.000'", "a=/v/1.000"] {
+            assert!(patch(key).is_ok(), "{key}");
         }
     }
 }

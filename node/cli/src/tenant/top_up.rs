@@ -6,6 +6,7 @@ use graticule_node_policy::policy::TenantId;
 use serde_json::{Value, json};
 
 use super::change::{ChangeOptions, Changed};
+use super::settings::check_number;
 use crate::Failure;
 
 #[derive(Debug, Subcommand)]
@@ -42,6 +43,7 @@ pub(crate) enum TopUpCommand {
 pub(super) fn run(command: &TopUpCommand) -> Result<(), Failure> {
     match command {
         TopUpCommand::Add { id, top_up, budget, amount, consumer, change } => {
+            check_number(amount)?;
             let amount = amount.parse::<i64>().map_or_else(|_| Value::from(amount.as_str()), Value::from);
             let body = json!({ "budget": budget, "amount": amount, "consumer": consumer });
             let call = TenantCall::<TopUpResource>::new(TenantRoute::PutTopUp, &[id.as_str(), top_up]);

@@ -17,7 +17,7 @@ use graticule_node_runtime::world::sha256;
 
 use super::config::{INSTALLED_RULES, version_of};
 use crate::client::block_on;
-use crate::output::{print, print_error};
+use crate::output::{print, print_error, quote};
 use crate::{Failure, display_path};
 
 #[derive(Debug, clap::Args)]
@@ -72,11 +72,8 @@ pub(super) fn run(
     select(staging.path(), &unpacked, out, &name).map_err(unwritable)?;
 
     print(display_path(out));
-    let option = if out == Path::new(INSTALLED_RULES) {
-        String::new()
-    } else {
-        format!(" --rules {}", display_path(out))
-    };
+    let option =
+        if out == Path::new(INSTALLED_RULES) { String::new() } else { format!(" --rules {}", quote(out)) };
     print_error(format_args!(
         "installed the Core Rule Set {version}\nnext, run `graticule waf config{option}`, and start or reload the \
          engine; graticule-waf.service does both"

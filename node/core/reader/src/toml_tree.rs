@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use graticule_node_base::text::is_ambiguous_number;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -151,7 +152,7 @@ impl Node {
         match &self.value {
             Value::Integer(value) => *value,
             Value::Float(value) => exact_integer(*value),
-            Value::Loose(text) => {
+            Value::Loose(text) if !is_ambiguous_number(text.trim()) => {
                 text.trim().parse().ok().or_else(|| exact_integer(text.trim().parse().ok()?))
             }
             _ => None,

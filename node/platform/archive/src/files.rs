@@ -13,7 +13,7 @@ use crate::error::{Cause, OpenError};
 /// Returns one secret for each line. There are several only during a rotation.
 pub(crate) fn secrets(disk: &dyn Disk, path: &Path) -> Result<Vec<Secret>, OpenError> {
     read(disk, "archive.secret_file", path, |text| {
-        let lines: Vec<_> = text.lines().map(str::trim).collect();
+        let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         let is_secret = |line: &&str| line.len() >= SECRET_BYTES_MIN && !line.contains(char::is_control);
         if !(1..=SECRETS_MAX).contains(&lines.len()) || !lines.iter().all(is_secret) {
             let advice = "create it with `openssl rand -hex 32`";
@@ -95,6 +95,7 @@ mod tests {
         for (text, expected) in [
             (String::new(), None),
             (line.repeat(2), Some(2)),
+            (format!("{line}\n{line}"), Some(2)),
             (line.repeat(3), None),
             (format!("{line}b"), None),
         ] {
