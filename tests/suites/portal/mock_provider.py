@@ -45,6 +45,9 @@ class Provider:
     claims: dict[str, Any] = field(default_factory=dict)
     user_info: dict[str, Any] = field(default_factory=dict)
     responses: dict[str, Callable[[], Response]] = field(default_factory=dict)
+    # Refuses a token request without this `client_secret` in its body, and then maybe forgets its code.
+    secret_in_body: str | None = None
+    spends_refused_codes: bool = False
     # The endpoint, the headers and the form of each request.
     requests: list[tuple[str, dict[str, str], dict[str, str]]] = field(default_factory=list)
     authorizations: dict[str, dict[str, str]] = field(default_factory=dict)
@@ -77,6 +80,10 @@ class Provider:
         return 200, json.dumps(documents[endpoint]).encode()
 
     def redeem(self, form: dict[str, str]) -> Response:
+        if self.secret_in_body not in (None, form.get("client_secret")):
+            if self.spends_refused_codes:
+                self.authorizations.pop(form["code"], None)
+            return 401, b'{"error": "invalid_client"}'
         asked = self.authorizations.pop(form["code"], None)
         challenge = encoded(hashlib.sha256(form["code_verifier"].encode()).digest())
         if not asked or (asked["code_challenge"], asked["redirect_uri"]) != (challenge, form["redirect_uri"]):

@@ -418,6 +418,19 @@ class SignIn(PortalCase):
             [(headers, form)] = [(headers, form) for endpoint, headers, form in provider.requests if endpoint == "token"]
             self.assertEqual((headers.get("authorization"), form.get("client_secret")), expected)
 
+    def test_client_that_is_registered_for_the_body_signs_in(self) -> None:
+        for spends_codes, first_status in (False, 200), (True, 502):
+            tenant, provider = self.with_mock(secret="client")
+            provider.discovery = {"token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"]}
+            provider.secret_in_body, provider.spends_refused_codes = "word", spends_codes
+            write(self.secrets / f"tenants/{tenant}/client", "word")
+            self.assertEqual([self.through_mock(tenant, provider)[1].status for _ in range(2)], [first_status, 200])
+            sent = [(headers, form) for endpoint, headers, form in provider.requests if endpoint == "token"]
+            places = [("authorization" in headers, "client_secret" in form) for headers, form in sent]
+            self.assertEqual(places, [(True, False), (False, True), (False, True)])
+            provider.secret_in_body = "another"
+            self.assert_fails(tenant, provider, 502, "invalid_client")
+
     def test_later_tenant_does_not_send_the_secret_of_an_earlier_one(self) -> None:
         tenant, provider = self.with_mock(secret="client")
         write(self.secrets / f"tenants/{tenant}/client", "word")

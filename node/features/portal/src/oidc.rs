@@ -1,16 +1,19 @@
 //! Finds the endpoints of a provider, and exchanges a code for the claims of a user.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::gate::issuer::discovery_url;
 use graticule_node_policy::policy::{KeyId, KeySet};
-use graticule_node_portal_core::oidc::{Attempt, Claims, Metadata, ProviderError, TokenError, Tokens};
+use graticule_node_portal_core::oidc::{
+    Attempt, Claims, Metadata, ProviderError, SecretPlace, TokenError, Tokens,
+};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::http_client::HttpClient;
@@ -29,6 +32,8 @@ pub(crate) struct Providers {
     http_client: HttpClient,
     /// Anyone can begin to sign in, which must not cause a request to the provider each time.
     discoveries: RefCell<BTreeMap<Issuer, Discovery>>,
+    /// The clients whose secret was last accepted in the body, with their ids.
+    secrets_in_body: RefCell<BTreeSet<(Issuer, String)>>,
 }
 
 /// A provider, and how a tenant's document lets the node reach it.
@@ -91,7 +96,7 @@ struct Endpoints {
 
 impl Providers {
     pub(crate) fn new(world: World, http_client: HttpClient) -> Self {
-        Self { world, http_client, discoveries: RefCell::default() }
+        Self { world, http_client, discoveries: RefCell::default(), secrets_in_body: RefCell::default() }
     }
 
     /// Returns where to send the browser for an attempt.
@@ -117,8 +122,7 @@ impl Providers {
     ) -> Result<Identity, SignInError> {
         let endpoints = self.endpoints(issuer).await?;
         let client = Client::new(&self.world, &self.http_client, issuer)?;
-        let request = attempt.token_request(&endpoints.metadata, code, secret);
-        let body = client.post(&endpoints.token, request).await?;
+        let body = self.redeem(issuer, &endpoints, attempt, code, secret).await?;
         let tokens: Tokens = serde_json::from_slice(&body)
             .map_err(|_| unexpected(&endpoints.token, "JSON with `id_token`"))?;
         let verify_with = async |url: &IssuerUrl| -> Result<Claims, SignInError> {
@@ -162,6 +166,40 @@ impl Providers {
         let groups = graph::groups(&client, &format!("{scheme}://{host}/"), token).await?;
         identity.claims.set_groups(groups);
         Ok(())
+    }
+
+    /// Returns the response with the tokens. If the provider refuses the client, the secret is tried in its other place.
+    ///
+    /// Some providers spend the code on the refused request. The place is remembered, so that the next sign-in succeeds.
+    async fn redeem(
+        &self,
+        issuer: &Issuer,
+        endpoints: &Endpoints,
+        attempt: &Attempt,
+        code: &str,
+        secret: Option<&str>,
+    ) -> Result<Bytes, SignInError> {
+        let client = Client::new(&self.world, &self.http_client, issuer)?;
+        let send = |place| client.post(&endpoints.token, attempt.token_request(code, secret, place));
+        let registration = (issuer.clone(), attempt.client_id.clone());
+        let (usual, other) =
+            endpoints.metadata.secret_places(self.secrets_in_body.borrow().contains(&registration));
+        let first = send(usual).await;
+        let may_retry = secret.is_some() && first.as_ref().is_err_and(SignInError::may_concern_client);
+        let (true, Some(other)) = (may_retry, other) else { return first };
+        let second = send(other).await;
+        if second.as_ref().is_err_and(|error| !error.concerns_code()) {
+            return first;
+        }
+        let mut in_body = self.secrets_in_body.borrow_mut();
+        if in_body.len() >= CLIENTS_MAX {
+            in_body.pop_first();
+        }
+        match other {
+            SecretPlace::Body => in_body.insert(registration),
+            SecretPlace::Header => in_body.remove(&registration),
+        };
+        second
     }
 
     async fn endpoints(&self, issuer: &Issuer) -> Result<Rc<Endpoints>, SignInError> {
@@ -219,6 +257,19 @@ impl SignInError {
     pub(crate) fn cause(&self) -> Option<&str> {
         if let Self::Unreachable { cause, .. } = self { Some(cause) } else { None }
     }
+
+    /// RFC 6749 has `invalid_client` for this, but providers also report other errors, or only a status.
+    fn may_concern_client(&self) -> bool {
+        match self {
+            Self::Refused(_) => !self.concerns_code(),
+            Self::Status { status, .. } => matches!(status.as_u16(), 400 | 401 | 403),
+            _ => false,
+        }
+    }
+
+    fn concerns_code(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.code() == "invalid_grant")
+    }
 }
 
 fn verify(token: &str, keys: &KeySet, attempt: &Attempt, now_s: u64) -> Result<Claims, TokenError> {
@@ -240,6 +291,7 @@ fn unexpected(url: &IssuerUrl, expected: &'static str) -> SignInError {
     SignInError::Unexpected { url: url.to_string(), expected }
 }
 
+const CLIENTS_MAX: usize = 4_096;
 const DISCOVERIES_MAX: usize = 256;
 const DISCOVERY_LIFETIME: Duration = Duration::from_mins(10);
 const FAILURE_LIFETIME: Duration = Duration::from_secs(2);

@@ -76,6 +76,13 @@ pub struct TokenRequest {
     pub body: String,
 }
 
+/// Where a client sends its secret: `client_secret_basic` or `client_secret_post`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretPlace {
+    Header,
+    Body,
+}
+
 /// The response to a [`TokenRequest`].
 #[derive(Deserialize)]
 pub struct Tokens {
@@ -168,14 +175,14 @@ impl Attempt {
     }
 
     /// Returns the request for tokens. A public client has no `secret`.
-    pub fn token_request(&self, metadata: &Metadata, code: &str, secret: Option<&str>) -> TokenRequest {
+    pub fn token_request(&self, code: &str, secret: Option<&str>, place: SecretPlace) -> TokenRequest {
         let mut form = Serializer::new(String::new());
         form.append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
             .append_pair("redirect_uri", &self.redirect_uri)
             .append_pair("code_verifier", &self.verifier);
         if let Some(secret) = secret
-            && !metadata.wants_secret_in_body()
+            && place == SecretPlace::Header
         {
             // RFC 6749, section 2.3.1, encodes both parts once more.
             let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
@@ -212,11 +219,19 @@ impl Metadata {
         self.msgraph_host.is_some().then(|| with_query(&self.jwks_uri, &query))
     }
 
-    fn wants_secret_in_body(&self) -> bool {
+    /// Returns where to send a secret, and where to try next. A provider lists what it supports, but can hold each client
+    /// to the one method that it was registered with.
+    pub fn secret_places(&self, has_needed_body: bool) -> (SecretPlace, Option<SecretPlace>) {
         let supports = |method: &str| {
-            self.token_endpoint_auth_methods_supported.iter().flatten().any(|known| known == method)
+            let listed = self.token_endpoint_auth_methods_supported.as_ref();
+            listed.is_none_or(|listed| listed.iter().any(|known| known == method))
         };
-        supports("client_secret_post") && !supports("client_secret_basic")
+        match (supports("client_secret_basic"), supports("client_secret_post")) {
+            (_, false) => (SecretPlace::Header, None),
+            (false, true) => (SecretPlace::Body, None),
+            (true, true) if has_needed_body => (SecretPlace::Body, Some(SecretPlace::Header)),
+            (true, true) => (SecretPlace::Header, Some(SecretPlace::Body)),
+        }
     }
 }
 
@@ -316,18 +331,27 @@ mod tests {
     }
 
     #[test]
-    fn secret_is_sent_in_the_one_way_that_the_provider_supports() {
-        let request = |methods: Value, secret| attempt().token_request(&metadata(&methods), "c", secret);
+    fn secret_is_tried_only_where_the_provider_may_support_it() {
+        use SecretPlace::{Body, Header};
         for methods in [Value::Null, json!(["client_secret_post", "client_secret_basic"])] {
-            let basic = request(methods, Some("a+b"));
-            assert_eq!(basic.authorization, Some(format!("Basic {}", STANDARD.encode("portal%3A1:a%2Bb"))));
-            assert!(!basic.body.contains("client_"));
+            assert_eq!(metadata(&methods).secret_places(false), (Header, Some(Body)));
+            assert_eq!(metadata(&methods).secret_places(true), (Body, Some(Header)));
         }
-        let post = request(json!(["client_secret_post"]), Some("a+b"));
+        assert_eq!(metadata(&json!(["client_secret_post"])).secret_places(false), (Body, None));
+        assert_eq!(metadata(&json!(["client_secret_basic"])).secret_places(true), (Header, None));
+    }
+
+    #[test]
+    fn secret_is_sent_in_one_place_at_a_time() {
+        let request = |place, secret| attempt().token_request("c", secret, place);
+        let basic = request(SecretPlace::Header, Some("a+b"));
+        assert_eq!(basic.authorization, Some(format!("Basic {}", STANDARD.encode("portal%3A1:a%2Bb"))));
+        assert!(!basic.body.contains("client_"));
+        let post = request(SecretPlace::Body, Some("a+b"));
         assert!(
             post.authorization.is_none() && post.body.ends_with("&client_id=portal%3A1&client_secret=a%2Bb")
         );
-        let public = request(Value::Null, None);
+        let public = request(SecretPlace::Header, None);
         assert!(public.authorization.is_none() && public.body.ends_with("&client_id=portal%3A1"));
     }
 
