@@ -15,6 +15,14 @@ LOGO = """<svg xmlns="http://www.w3.org/2000/svg" width="32" height="32" viewBox
 <circle cx="16" cy="16" r="16" fill="#0f766e"/><path d="M11 8h10l4 10H7zM15 18h2v7h-2z" fill="#fff"/></svg>"""
 BRAND = 'title = "Lamp Shop Developers"\nlogo = "brand/logo.svg"\ncolour = "#0f766e"\n'
 CLIENT = "#reference [role=dialog]"
+VISIT = {"type": "object", "properties": {"until": {"anyOf": [{"type": "string", "format": "date-time"}, {"type": "null"}]}}}
+BOOK = shop.operation("book", "Book a visit", requestBody={"content": {"application/json": {"schema": VISIT}}})
+ROOMS = {f"/room{number}": {"get": shop.operation(f"room{number}", f"Read room {number}")} for number in range(20)}
+VISITS = shop.description("Visits", "1", "", {"/visits": {"post": BOOK}} | ROOMS)
+# Returns whether the status of a response is uncovered.
+SHOWS_STATUS = """const status = [...document.querySelectorAll('#reference [role=dialog] a')].find(one => one.innerText.includes('401'))
+const { x, y, width, height } = status.getBoundingClientRect()
+return status.contains(document.elementFromPoint(x + width / 2, y + height / 2))"""
 # Returns whether a paragraph with this text is within the window.
 IS_ON_SCREEN = """return [...document.querySelectorAll('#reference p')].some(one => {
   const { top, bottom, height } = one.getBoundingClientRect()
@@ -37,6 +45,8 @@ class InChromium(PortalCase):
             write(cls.fleet.documents / f"apis/{name}.json", numbered_operations(name, count))
             routes += f'[[route]]\npath_prefix = "/{name}"\nopenapi.file = "apis/{name}.json"\n'
         write(cls.fleet.documents / "plans/large.toml", PLAN + routes)
+        write(cls.fleet.documents / "apis/visits.json", json.dumps(VISITS))
+        write(cls.fleet.documents / "plans/visits.toml", PLAN + '[[route]]\npath_prefix = "/v3"\nopenapi.file = "apis/visits.json"\n')
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -173,6 +183,25 @@ class InChromium(PortalCase):
         window.click("Operation:")
         until_on_screen(window, "Details of many512.")
         self.assert_clean(window, f"https://{self.tenant}.portal.test")
+
+    def test_sample_has_a_valid_time_and_the_address_keeps_a_short_operation(self) -> None:
+        self.tenant = self.sign_up(plan="visits", residency=EU_ONLY)
+        window = self.window("developer")
+        window.open("/apis/visits")
+        window.until_shown('"until": "2030-01-31T12:00:00Z"', "#reference")
+        window.resize(1280, 1400)
+        window.open("/apis?q=GET+/v3/room8")
+        window.follow("/room8")
+        middle = "return document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('.section')?.innerText ?? ''"
+        eventually("it reaches the middle of the window", lambda: window.run(middle).startswith("Read room 8"))
+        eventually("the address names it", lambda: window.run("return location.hash") == "#GET/room8")
+
+    def test_phone_shows_the_response_of_a_call(self) -> None:
+        window = self.window("developer")
+        window.resize(375, 667)
+        window.open("/apis/orders")
+        try_call(window, "wrong")
+        eventually("the status is in sight", lambda: window.run(SHOWS_STATUS))
 
     def test_browser_refuses_inline_scripts_and_other_origins(self) -> None:
         window = self.window("developer")

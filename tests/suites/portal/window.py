@@ -94,8 +94,14 @@ class Window(Tab):
         self.until_loaded(loads)
 
     def click(self, name: str) -> None:
+        self.click_at(self.middle(name))
+
+    def middle(self, name: str) -> dict[str, float]:
+        """Scrolls to a control, and returns where to click on it."""
         script = f"const NAME = {json.dumps(name)}; {CONTROLS} {MIDDLE}"
-        middle = eventually(f"{name!r} can be clicked on {self.path}", lambda: self.run(script))
+        return eventually(f"{name!r} can be clicked on {self.path}", lambda: self.run(script))
+
+    def click_at(self, middle: dict[str, float]) -> None:
         for kind in "mousePressed", "mouseReleased":
             self.call("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **middle)
 
@@ -159,9 +165,11 @@ class Window(Tab):
 
         eventually(f"{url} shows {text!r}", is_shown)
 
-    def look(self, scheme: str, size: str) -> None:
-        width, height = SIZES[size]
+    def resize(self, width: int, height: int) -> None:
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
+
+    def look(self, scheme: str, size: str) -> None:
+        self.resize(*SIZES[size])
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
         # Colours that are still changing have no defined contrast.
         self.run("""for (let running; (running = document.getAnimations().filter(one => one instanceof CSSTransition)).length; )

@@ -9,6 +9,18 @@ globalThis.__zod_globalConfig = { jitless: true };
   const QUICK_CHARACTERS_MAX = 500_000;
   const QUICK_PATHS_MAX = 250;
   const METHODS = ["get", "head", "post", "put", "patch", "delete", "options", "trace"];
+  const SAMPLES = new Map([
+    ["date", "2030-01-31"],
+    ["date-time", "2030-01-31T12:00:00Z"],
+    ["duration", "PT1H"],
+    ["email", "name@example.com"],
+    ["hostname", "example.com"],
+    ["ipv4", "192.0.2.1"],
+    ["ipv6", "2001:db8::1"],
+    ["time", "12:00:00Z"],
+    ["uri", "https://example.com/"],
+    ["uuid", "123e4567-e89b-42d3-a456-426614174000"],
+  ]);
 
   const root = document.getElementById("reference");
   const progress = document.getElementById("progress");
@@ -100,6 +112,25 @@ globalThis.__zod_globalConfig = { jitless: true };
     }
   }
 
+  // In the sample of a body, Scalar writes "" for any string without an example, which its format forbids.
+  function addSamples(content) {
+    for (const pending = [content]; pending.length; ) {
+      const value = pending.pop();
+      for (const [key, child] of Object.entries(value)) if (child instanceof Object && key !== "parameters") pending.push(child);
+      const hasSample = ["const", "default", "enum", "example", "examples"].some((key) => value[key] != null);
+      if (value.type === "string" && SAMPLES.has(value.format) && !hasSample) value.example = SAMPLES.get(value.format);
+    }
+  }
+
+  // In a narrow window, a response appears below its request, out of sight. Its heading has its status and duration.
+  let lastHeading;
+  function revealResponse() {
+    const section = root.querySelector("[role=dialog] .response-section-content")?.parentElement;
+    const heading = section?.firstElementChild.textContent;
+    if (heading !== lastHeading && /\d/.test(heading)) section.scrollIntoView({ block: "start" });
+    lastHeading = heading;
+  }
+
   // Scalar adds a second main landmark, has controls with incomplete roles, and a placeholder that looks like a key.
   function repair() {
     const set = (selector, name, value) => root.querySelectorAll(selector).forEach((element) => element.setAttribute(name, value));
@@ -114,6 +145,7 @@ globalThis.__zod_globalConfig = { jitless: true };
 
   function show(content, options) {
     const nowhere = `${location.origin}/none`;
+    addSamples(content);
     Scalar.createApiReference(root, {
       content,
       // Each of these would call a service of Scalar's makers, or link to one.
@@ -141,6 +173,7 @@ globalThis.__zod_globalConfig = { jitless: true };
   }
 
   new MutationObserver(repair).observe(root, { childList: true, subtree: true });
+  new MutationObserver(revealResponse).observe(root, { childList: true, subtree: true });
 
   dark.addEventListener("change", () => {
     document.body.classList.toggle("dark-mode", dark.matches);
