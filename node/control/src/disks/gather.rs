@@ -12,8 +12,9 @@ use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Gap, GapCause, Problem};
 use graticule_node_archive::TenantLife;
-use graticule_node_consensus::history::DocumentPath;
+use graticule_node_consensus::history::{Contents, DocumentPath};
 use graticule_node_data::DiskId;
+use graticule_node_policy::document::written_life;
 use graticule_node_policy::policy::{Policy, Tenant};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -250,16 +251,19 @@ impl Disks {
         find(subject).await.ok()
     }
 
-    /// Returns when the tenant's id was first published, if the history knows that. It may read the disk.
+    /// Returns when the tenant's present life was first published, if the history knows that. It may read the disk.
     async fn created_s(&self, subject: &Subject) -> Option<u64> {
         let history = self.history.as_ref()?;
-        let path = DocumentPath::tenant(&subject.tenant.as_ref()?.id);
+        let TenantLife { id, life } = subject.tenant.as_ref()?;
+        let path = DocumentPath::tenant(id);
         let catalogue = Arc::clone(&history.state().catalogue);
         let texts = timeout(TEXTS_TIME_MAX, history.texts(&catalogue, &path)).await.ok()?.ok()?;
-        let first = texts.first()?;
+        let is_of_life =
+            |text: &Contents| written_life(&String::from_utf8_lossy(text)).unwrap_or_default() == *life;
+        let first = texts.iter().find(|text| text.contents.as_ref().is_some_and(is_of_life))?;
         let origin = first.origin.as_ref()?;
         // The tenants of the first change were served from files before.
-        (first.version == 1 && origin.change > 1).then_some(origin.accepted_ms / 1_000)
+        (texts.first()?.version == 1 && origin.change > 1).then_some(origin.accepted_ms / 1_000)
     }
 }
 
