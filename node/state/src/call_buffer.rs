@@ -27,6 +27,8 @@ pub struct FinishedCall {
     pub route: Option<u16>,
     pub client: ClientCountry,
     pub consumer: Option<ConsumerName>,
+    /// The fingerprint of the generated API key that the client has presented, even if that is not valid.
+    pub key: Option<u64>,
     pub api: Option<Inherited<OpenApi>>,
     /// The position of the operation in the description of `api`.
     pub operation: Option<u32>,
@@ -179,6 +181,7 @@ mod tests {
             route: None,
             client: ClientCountry::NotAsked,
             consumer: None,
+            key: None,
             api: None,
             operation: None,
             receiving: None,

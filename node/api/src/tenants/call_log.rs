@@ -43,6 +43,9 @@ pub struct LoggedCall {
     /// The consumer's name; missing for anonymous requests and unknown keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
+    /// The portal's id of the API key that the client has sent, also of a revoked one; missing unless it begins with `gk_`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// The name of the API; missing on routes without a description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,

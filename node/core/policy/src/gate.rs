@@ -50,7 +50,7 @@ pub use model_access::{AttestedModels, ModelAccess};
 pub use own_response::own_response;
 pub use pinned_caller::pinned_caller;
 pub use portal_origin::{is_portal_preflight, origin_host, permit_portal};
-pub use presented::verified_token_field;
+pub use presented::{generated_key, verified_token_field};
 pub use response::{finish_response, restore_host};
 pub use screening::{Answer, ScreenedRequest, is_preflight, screen, screen_portal, screen_unattested};
 pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token, verify_token_within};

@@ -37,6 +37,8 @@ pub(crate) struct ForwardedCall {
     /// The prefix of the route whose residency rules have applied.
     route: Option<String>,
     consumer: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<u64>,
     /// The prefix of the API.
     api: Option<String>,
     operation: Option<String>,
@@ -87,6 +89,7 @@ impl ForwardedCall {
             request_id: String::from_utf8_lossy(batched.request_id).into_owned(),
             route: route.map(|route| route.path_prefix.as_path().to_owned()),
             consumer: call.consumer.as_ref().map(ToString::to_string),
+            key: call.key,
             api: call.api.as_ref().map(|api| api.path_prefix.as_path().to_owned()),
             operation: operation.map(|operation| operation.name.to_string()),
             receiving: region(call.receiving),
@@ -124,6 +127,7 @@ impl ForwardedCall {
             // The scope of all clients, which this node's region is permitted for.
             client: ClientCountry::NotAsked,
             consumer: self.consumer.as_ref().and_then(|name| name.parse().ok()),
+            key: self.key,
             api: api.map(Arc::clone),
             operation: operation.map(|position| position as u32),
             receiving: region(self.receiving.as_ref()),

@@ -10,8 +10,8 @@ use std::time::Duration;
 use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_calls_core::{
-    Call, Day, DayTotals, Index, Operation, Owner, Part, Place, Scope, SegmentWriter, Series, SeriesKey,
-    TotalsKey, Way,
+    Call, Day, DayTotals, Index, Operation, Owner, Part, Place, Remark, Scope, SegmentWriter, Series,
+    SeriesKey, TotalsKey, Way,
 };
 use graticule_node_data::Loaded;
 use graticule_node_policy::policy::{ClientCountry, ConsumerName, Inherited, OpenApi, Policy};
@@ -124,8 +124,7 @@ impl OpenDay {
         };
         let Some((totals_key, segment_key)) = keys else { return };
         let label = finished.reason.map_or("", |reason| reason.row().label);
-        let explained =
-            finished.detail.as_deref().map(|detail| [label, Call::DETAIL_SEPARATOR, detail].concat());
+        let remark = Remark::write(label, finished.key, finished.detail.as_deref());
         let call = Call {
             time_us: time_us.max(self.totals.until_us.saturating_add(1)),
             status: finished.status,
@@ -134,7 +133,7 @@ impl OpenDay {
             duration_us: finished.duration_us,
             method: batched.method,
             request_id: batched.request_id,
-            reason: explained.as_deref().unwrap_or(label).as_bytes(),
+            reason: remark.as_bytes(),
         };
         self.totals.count(totals_key, &call);
         self.touch(files.context.now);

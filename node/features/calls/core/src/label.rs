@@ -135,10 +135,19 @@ impl Labels {
 }
 
 impl Filter {
-    /// Among `consumers`, this selects the calls without a consumer.
+    /// Among `consumers`, this selects the calls without a consumer. In a search, the id of a key can follow, to select
+    /// only those with that key.
     pub const ANONYMOUS: &str = "?";
     /// After the name of a lineage among `consumers`, this selects all of its applications.
     pub const LINEAGE_SUFFIX: char = '*';
+
+    /// Returns whether it selects a call without a consumer that has the key with this id, which may be empty.
+    pub(crate) fn selects_anonymous(&self, key: &str) -> bool {
+        let selects = |name: &String| {
+            name.strip_prefix(Self::ANONYMOUS).is_some_and(|wanted| wanted.is_empty() || wanted == key)
+        };
+        self.consumers.as_ref().is_none_or(|names| names.iter().any(selects))
+    }
 
     /// Returns for each label whether calls with it can be selected.
     pub(crate) fn selection(&self, labels: &[Label]) -> Vec<bool> {
@@ -149,9 +158,9 @@ impl Filter {
         let is = |wanted: Option<&String>, found: &String| wanted.is_none_or(|wanted| wanted == found);
         let is_selected = |label: &Label| match label {
             // Anonymous calls belong to nobody.
-            Label::Consumer(name) if name.is_empty() => {
-                consumers.as_ref().is_none_or(|names| names.contains(Self::ANONYMOUS))
-            }
+            Label::Consumer(name) if name.is_empty() => consumers
+                .as_ref()
+                .is_none_or(|names| names.iter().any(|name| name.starts_with(Self::ANONYMOUS))),
             Label::Consumer(name) => {
                 consumers.as_ref().is_none_or(|names| names.contains(name.as_str()))
                     || lineages.contains(ConsumerName::lineage_of(name))

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::index::{Block, class_bit};
 use crate::label::{Label, present};
+use crate::remark::Remark;
 use crate::segment::calls;
 use crate::{Call, Filter, Index, Series, SeriesKey};
 
@@ -65,10 +66,14 @@ impl Search {
             && classes_of(true) & classes_of(false) & self.classes() != 0
     }
 
-    fn matches(&self, key: SeriesKey, call: &Call<'_>, selection: &[bool]) -> bool {
+    fn matches(&self, key: SeriesKey, call: &Call<'_>, labels: &[Label], selection: &[bool]) -> bool {
+        let is_anonymous =
+            || matches!(labels.get(usize::from(key.0[0])), Some(Label::Consumer(name)) if name.is_empty());
         key.0.iter().all(|label| selection.get(usize::from(*label)) == Some(&true))
             && class_bit(call.status) & self.classes() != 0
             && self.request_id.as_ref().is_none_or(|id| id.as_bytes() == call.request_id)
+            && (!is_anonymous()
+                || self.filter.selects_anonymous(Remark::read(&String::from_utf8_lossy(call.reason)).key))
     }
 }
 
@@ -129,7 +134,7 @@ impl<'s> Searcher<'s> {
         let mut matches = Vec::new();
         for (key, call) in calls(bytes) {
             damaged = damaged.saturating_sub(1);
-            if self.search.matches(key, &call, selection) && times_us.contains(&call.time_us) {
+            if self.search.matches(key, &call, labels, selection) && times_us.contains(&call.time_us) {
                 matches.push((key, call));
             }
         }
@@ -148,12 +153,13 @@ impl<'s> Searcher<'s> {
 fn logged(series: Series, call: &Call<'_>) -> LoggedCall {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let second = rfc_3339(call.time_us / 1_000_000);
-    let refusal = text(call.reason);
-    let (reason, detail) = refusal.split_once(Call::DETAIL_SEPARATOR).unwrap_or((&refusal, ""));
+    let remark = text(call.reason);
+    let Remark { reason, key, detail } = Remark::read(&remark);
     LoggedCall {
         time: format!("{}.{:06}Z", second.trim_end_matches('Z'), call.time_us % 1_000_000),
         time_us: call.time_us,
         consumer: present(series.consumer),
+        key: present(key.to_owned()),
         api: present(series.operation.api),
         operation: present(series.operation.name),
         method: text(call.method),

@@ -21,12 +21,8 @@ pub struct Call<'t> {
     pub duration_us: u64,
     pub method: &'t [u8],
     pub request_id: &'t [u8],
-    /// Empty unless the call was refused. [`Call::DETAIL_SEPARATOR`] and a detail can follow the label.
+    /// The text of a [`Remark`](crate::Remark).
     pub reason: &'t [u8],
-}
-
-impl Call<'_> {
-    pub const DETAIL_SEPARATOR: &'static str = ": ";
 }
 
 /// The labels of a call's consumer, operation and way in one segment.

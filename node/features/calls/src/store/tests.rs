@@ -158,6 +158,7 @@ impl Node {
             route: None,
             client: ClientCountry::NotAsked,
             consumer: "app".parse().ok(),
+            key: None,
             api: None,
             operation: None,
             receiving: Some(*region),

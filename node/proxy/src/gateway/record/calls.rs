@@ -15,6 +15,7 @@ use graticule_node_base::refusal::Cause;
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::X_REQUEST_ID;
 use graticule_node_http::path;
+use graticule_node_policy::gate::generated_key;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide;
 use graticule_node_state::{CallBuffer, FinishedCall, Handling};
@@ -67,6 +68,7 @@ impl RequestRecord {
             route: if tenant.routes.is_empty() { None } else { route(tenant, head) },
             client: summary.client,
             consumer: self.consumer.clone(),
+            key: tenant.gate.as_deref().and_then(|gate| generated_key(gate, &head.request.headers)),
             api: api.map(|call| Arc::clone(&call.api)),
             operation: api.and_then(|call| call.operation).map(|operation| operation as u32),
             receiving,
@@ -198,5 +200,5 @@ fn route(tenant: &Tenant, head: &LoggedHead) -> Option<u16> {
     tenant.route_for(&path.path).map(|position| position as u16)
 }
 
-/// A file has 255 bytes for the label of a reason and its detail.
-const DETAIL_BYTES_MAX: usize = 220;
+/// A file has 255 bytes for the label of a reason, the id of a key, and the detail.
+const DETAIL_BYTES_MAX: usize = 200;
