@@ -120,7 +120,12 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
 pub fn new_api_key() -> Result<String, Unspecified> {
     let mut random = [0; KEY_BYTES];
     aws_lc_rs::rand::fill(&mut random)?;
-    Ok(format!("gk_{}", Hex(&random)))
+    Ok(api_key_of(random))
+}
+
+/// Returns the API key that is made of these unpredictable bytes.
+pub fn api_key_of(secret: [u8; KEY_BYTES]) -> String {
+    format!("gk_{}", Hex(&secret))
 }
 
 /// As many as `graticule consumer key` draws.

@@ -149,8 +149,8 @@ class Access(PortalCase):
         create_application(self.sign_in(tenant, teams=["blue"]), "Of another team")
 
         application = next(page.path.partition("?")[0] for page in pages if page.status == 200)
-        forms = [(developer, opened(developer, application).form("Issue key"), {}) for developer in developers]
-        pages = at_once(forms * 4)
+        forms = [(developer, opened(developer, application).form("Issue key"), {}) for developer in developers * 4]
+        pages = at_once(forms)
         self.assertEqual(sorted(page.status for page in pages), [200] * 10 + [409] * 2)
         for key in [page.by_id("key").text for page in pages if page.status == 200]:
             self.assertEqual(self.request(tenant, "/v1/orders", key).reason, REFUSED, "the key is known")

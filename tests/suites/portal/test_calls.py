@@ -1,6 +1,7 @@
 """The call log and the daily totals, through the tenant API: each call once, only where it may be, and within its room."""
 
 import itertools
+import re
 import socket
 import time
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from urllib.parse import urlencode
 
 from case import DECRYPTED_ANYWHERE, EU_ONLY, PortalCase, write
 from harness import TIMEOUT_S, Node, eventually
+from steps import create_application, issue_key, opened, request_access, succeeded
 
 ROOM = 1 << 20
 # The requests that a flood sends without waiting for a response.
@@ -223,6 +225,25 @@ class Calls(PortalCase):
         eventually("the call is in a file", lambda: b"anywhere" in contents(self.american, tenant))
         self.assertNotIn(b"european", contents(self.american, tenant))
 
+    def test_team_sees_which_key_has_made_a_call_also_after_its_revocation(self) -> None:
+        # The American edge relays a valid call, and forwards its record of a refused one.
+        tenant = self.sign_up(plan="auto", residency=EU_ONLY | DECRYPTED_ANYWHERE)
+        developer, stranger = self.sign_in(tenant), self.sign_in(tenant, teams=["blue"], name="Developer B")
+        application = create_application(developer, "Shop")
+        create_application(stranger, "Other")
+        request_access(developer, application, "orders")
+        old, new = (issue_key(developer, application, label=label) for label in ("old", "new"))
+        succeeded(developer.submit(opened(developer, application).form("Revoke key", within="old")))
+        keys = {"new": new, "old": old, "made-up": "gk_0123", "password": "hunter2"}
+        for (name, key), node in itertools.product(keys.items(), (self.german, self.american)):
+            self.assertEqual(self.send(tenant, name, "/v1/orders", node, key=key, method="GET"), 200 if name == "new" else 401)
+        self.assertEqual({call["request_id"] for call in self.logged(tenant, 8) if "key" in call}, {"new", "old", "made-up"})
+        for path in "/calls", f"/calls?consumer={application.rpartition('/')[2]}":
+            shown = {(row[-1], re.sub("key-[0-9a-f]{16}", "ID", row[2])) for row in opened(developer, path).rows[1:]}
+            self.assertEqual(shown, {("new", "Shop new, ID"), ("old", "Shop old, ID (revoked)")})
+            self.assertEqual(opened(stranger, path).rows, [])
+        self.assertNotIn("Shop", opened(stranger, "/calls?request_id=old").text)
+
     def test_calls_outlast_a_stop_and_a_crash_and_the_missing_node_is_named(self) -> None:
         tenant = self.sign_up(plan="open")
         self.serve_at(self.irish, tenant, "irish")
@@ -240,8 +261,10 @@ class Calls(PortalCase):
         self.assertCountEqual(calls, ["irish", "before-stop", "before-crash", "after-crash"])
         self.assertEqual(self.total(tenant), 4)
         self.assertIn(("lost-disk", self.american.region), self.gaps(f"{tenant}/calls"))
-        # Gaps are in whole seconds, and later tenants must have none.
+        # Gaps are in whole seconds, and later tenants must have none, also with the same id.
         time.sleep(1)
+        self.change("DELETE", tenant)
+        self.assertEqual(self.gaps(f"{self.sign_up(tenant, 'open')}/calls"), [])
 
     def test_region_that_loses_a_tenant_deletes_its_files_also_after_being_down(self) -> None:
         running, missed = self.sign_up(plan="open"), self.sign_up(plan="open")

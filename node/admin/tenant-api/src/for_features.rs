@@ -30,7 +30,7 @@ impl EditPublisher for TenantApiState {
         self.publisher.is_some() && self.history.is_some()
     }
 
-    async fn check(&self, edit: &Arc<PortalEdit>) -> Result<(), PortalEditError> {
+    async fn check(&self, edit: &Arc<PortalEdit>) -> Result<bool, PortalEditError> {
         portal_edits::check(self, edit).await
     }
 
@@ -106,9 +106,11 @@ impl TenantReports for TenantApiState {
     }
 }
 
-fn filter_entries(CallSelection { mut consumers, lineages, has_anonymous }: CallSelection) -> Vec<String> {
+fn filter_entries(selection: CallSelection) -> Vec<String> {
+    let CallSelection { mut consumers, lineages, has_anonymous, revoked_keys } = selection;
     consumers.extend(lineages.iter().map(|lineage| format!("{lineage}{}", Filter::LINEAGE_SUFFIX)));
     consumers.extend(has_anonymous.then(|| Filter::ANONYMOUS.to_owned()));
+    consumers.extend(revoked_keys.iter().map(|key| format!("{}{key}", Filter::ANONYMOUS)));
     consumers
 }
 

@@ -7,6 +7,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_control::problems::ProblemKind;
 use graticule_node_policy::document::Canonical;
+use graticule_node_policy::policy::TenantId;
 
 use crate::TenantApiState;
 use crate::call::{Call, short_hash};
@@ -39,6 +40,11 @@ impl Identity {
             .text(call.route.path())
             .text(&call.path_values);
         Some(Self { path: DocumentPath::tenant(call.tenant().ok()?), key, request: short_hash(&request) })
+    }
+
+    /// Returns the identity of a form of the portal, whose key is a hash of all that it asks for.
+    pub(super) fn of_form(tenant: &TenantId, key: [u8; 16]) -> Self {
+        Self { path: DocumentPath::tenant(tenant), key, request: key }
     }
 
     /// Returns the earlier call with this key. Fails if that has asked for something else.

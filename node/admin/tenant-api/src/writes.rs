@@ -56,16 +56,18 @@ pub(super) async fn remove_by_patch(
     Write::new(state, history, call, edit, identity)?.respond(None).await
 }
 
-/// Publishes an edit, and returns without waiting for the nodes.
+/// Publishes an edit, and returns without waiting for the nodes. Returns `None` if an earlier call has had this `identity`.
 pub(super) async fn publish(
     state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     edit: Edit,
-) -> Result<Rollout, Refusal> {
+    identity: Identity,
+) -> Result<Option<Rollout>, Refusal> {
     let tenant = call.tenant()?.clone();
-    let outcome = Write::new(state, history, call, edit, None)?.publish_after_rollouts().await?;
-    Ok(outcome.rollout(&history.state(), &tenant, false))
+    let outcome = Write::new(state, history, call, edit, Some(identity))?.publish_after_rollouts().await?;
+    let is_repeated = matches!(outcome.draft.kind, DraftKind::Repeated(_));
+    Ok((!is_repeated).then(|| outcome.rollout(&history.state(), &tenant, false)))
 }
 
 /// Generates a key for the consumer of a call. `new` has its name and expiry.

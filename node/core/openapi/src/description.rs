@@ -19,6 +19,7 @@ pub struct Description {
     dialect: Dialect,
     title: String,
     version: String,
+    about: String,
     server_path: String,
     operations: Vec<Operation>,
     router: Router,
@@ -69,6 +70,7 @@ impl Description {
             dialect,
             title: scalar(&info["title"]).unwrap_or_default(),
             version: scalar(&info["version"]).unwrap_or_default(),
+            about: operations::prose([&info["description"]]),
             server_path: servers::path(document),
             operations,
             router,
@@ -90,6 +92,11 @@ impl Description {
     /// Returns the version of the API.
     pub fn version(&self) -> &str {
         &self.version
+    }
+
+    /// Returns the beginning of what the author says about the API, for searches.
+    pub fn about(&self) -> &str {
+        &self.about
     }
 
     /// Returns the operations, sorted by template.

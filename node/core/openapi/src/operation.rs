@@ -22,6 +22,8 @@ pub struct Operation {
     /// The positions of later operations that match the same requests, as `/a/{y}` does after `/a/{x}`.
     pub alternatives: Vec<usize>,
     pub summary: String,
+    /// Its tags and the beginning of its description, for searches.
+    pub prose: String,
     pub deprecated: bool,
     /// Whether it, its path or one of its tags is marked with `x-internal`.
     pub is_internal: bool,

@@ -41,6 +41,12 @@ pub(crate) fn read(document: &Document) -> Result<(Vec<Operation>, Router), Inva
     Ok((reader.operations, reader.router))
 }
 
+/// Joins texts for searches, up to a limit.
+pub(crate) fn prose<'j>(texts: impl IntoIterator<Item = &'j Json>) -> String {
+    let texts = texts.into_iter().filter_map(Json::as_str);
+    texts.flat_map(|text| text.chars().chain([' '])).take(PROSE_CHARS_MAX).collect()
+}
+
 struct Reader<'d> {
     document: &'d Document,
     internal_tags: BTreeSet<&'d str>,
@@ -145,6 +151,7 @@ impl<'d> Reader<'d> {
             variables: template.variables,
             alternatives: Vec::new(),
             summary: Fault::excerpt(node.value["summary"].as_str().unwrap_or_default()),
+            prose: prose(node.value["tags"].items().iter().chain([&node.value["description"]])),
             deprecated: node.flag("deprecated")?.unwrap_or(false),
             is_internal: false,
             rank: [0; 2],
@@ -308,6 +315,7 @@ const STYLES: [(&str, Style); 7] = [
 ];
 
 const OPERATIONS_MAX: usize = 20_000;
+const PROSE_CHARS_MAX: usize = 1_000;
 /// The maximum number of segments and variables in all templates, which bounds the router.
 const SEGMENTS_MAX: usize = 200_000;
 const EXPANDED_BYTES_MAX: usize = 64 << 20;

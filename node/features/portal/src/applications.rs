@@ -10,6 +10,7 @@ use graticule_node_control::peer_calls::CallRouter;
 use graticule_node_control::service::supervise;
 use graticule_node_policy::policy::{Consumer, Life, OpenApi, Tenant, TenantId};
 use graticule_node_portal_core::applications::{Command, Listing};
+use graticule_node_portal_core::form::Submission;
 use graticule_node_portal_core::names::{Names, team_hash};
 use graticule_node_runtime::task::Task;
 
@@ -123,11 +124,17 @@ pub(crate) async fn holdings(
     state.names.background.run(move || overview.holdings()).await.map_err(|_| Error::internal())
 }
 
-/// Carries out a command, and waits until the live nodes have confirmed it.
-pub(crate) async fn apply(state: &Applications, actor: &Actor, command: Command) -> Result<Applied, Error> {
+/// Carries out a command, and waits until the live nodes have confirmed it. All copies of a `submission` have the
+/// result of the first.
+pub(crate) async fn apply(
+    state: &Applications,
+    actor: &Actor,
+    command: Command,
+    submission: Submission,
+) -> Result<Applied, Error> {
     let mut correction = None;
     for _ in 0..ATTEMPTS_MAX {
-        match attempt(state, actor, command.clone(), correction).await {
+        match attempt(state, actor, command.clone(), submission, correction).await {
             Err(Error::OtherLineage(lineage)) => correction = Some(Correction(lineage)),
             result => return result,
         }
@@ -141,6 +148,7 @@ async fn attempt(
     state: &Applications,
     actor: &Actor,
     command: Command,
+    submission: Submission,
     correction: Option<Correction>,
 ) -> Result<Applied, Error> {
     let is_managed = actor.current_tenant(state)?.is_managed;
@@ -152,28 +160,33 @@ async fn attempt(
         return Err(Error::CannotSign);
     }
     // A creation needs all lineages. The keepers are asked last, so that a handover in between hides none.
-    let left_behind = if matches!(command, Command::Create { .. }) {
-        Box::pin(copies::left_behind(&state.names, &actor.owner())).await
-    } else {
-        None
-    };
+    let is_creation = matches!(command, Command::Create { .. });
+    let left_behind =
+        if is_creation { Box::pin(copies::left_behind(&state.names, &actor.owner())).await } else { None };
     let (mut overview, _) = overview(state, actor).await?;
     let planning = state.names.background.run(move || {
         overview.names.merge(left_behind.unwrap_or_default());
-        Plan::of(&overview, command, correction)
+        Plan::of(&overview, command, submission, correction)
     });
     let Plan { edit, names, decisions, key, is_granted } =
         planning.await.map_err(|_| Error::internal())??;
-    let edit = Arc::new(PortalEdit { tenant: actor.tenant.clone(), life: actor.life.clone(), edit });
+    let edit = Arc::new(PortalEdit {
+        tenant: actor.tenant.clone(),
+        life: actor.life.clone(),
+        edit,
+        idempotency_key: submission.id,
+    });
     let owner = actor.owner();
 
     let mut unconfirmed = BTreeSet::new();
-    if let Some(names) = names {
-        publisher.check(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+    if let Some(names) = names
+        && publisher.check(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?
+    {
         unconfirmed.extend(copies::save(&state.names, &owner, names).await.ok_or_else(Error::unsaved)?);
     }
     let change = publisher.publish(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
-    if let Some(decisions) = decisions {
+    let is_repeated = change.is_repeated;
+    if !is_repeated && let Some(decisions) = decisions {
         unconfirmed.extend(
             copies::save(&state.names, &owner, decisions)
                 .await
@@ -182,7 +195,10 @@ async fn attempt(
     }
     let confirmed = publisher.confirm(&actor.tenant, change).await;
     unconfirmed.extend(confirmed.map_err(|error| Error::of_edit(error, &actor.tenant))?);
-    let application = edit.edit.application.clone();
+    let mut application = edit.edit.application.clone();
+    if is_repeated && is_creation {
+        application = plan::created_by(&*actor.current_tenant(state)?, submission).unwrap_or(application);
+    }
     Ok(Applied { application, key, is_granted, unconfirmed_nodes: unconfirmed.into_iter().collect() })
 }
 

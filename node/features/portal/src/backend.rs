@@ -19,8 +19,8 @@ pub trait EditPublisher: Debug + Send + Sync {
     /// Returns whether it also has a signing key.
     fn can_sign(&self) -> bool;
 
-    /// Fails if the edit does not apply now.
-    async fn check(&self, edit: &Arc<PortalEdit>) -> Result<(), PortalEditError>;
+    /// Fails if the edit does not apply now. Returns `false` if a copy of its form has been published.
+    async fn check(&self, edit: &Arc<PortalEdit>) -> Result<bool, PortalEditError>;
 
     /// Returns when the history has the edit.
     async fn publish(&self, edit: &Arc<PortalEdit>) -> Result<Published, PortalEditError>;
@@ -84,6 +84,8 @@ pub struct CallSelection {
     pub lineages: Vec<String>,
     /// Whether it includes the calls without a consumer.
     pub has_anonymous: bool,
+    /// The ids of keys. It includes the calls without a consumer that have one of them. Totals cannot be selected so.
+    pub revoked_keys: Vec<String>,
 }
 
 /// A number of days that ends with today.
@@ -100,11 +102,18 @@ pub struct PortalEdit {
     pub tenant: TenantId,
     pub life: Life,
     pub edit: ApplicationEdit,
+    /// The same for all copies of a form, of which the history takes only the first.
+    pub idempotency_key: [u8; 16],
 }
 
 /// A change that the history has, and that nodes may not serve yet.
 #[derive(Debug)]
-pub struct Published(pub Option<Rollout>);
+pub struct Published {
+    /// `None` if the document has needed no change.
+    pub rollout: Option<Rollout>,
+    /// Whether it is the change of an earlier copy of the form.
+    pub is_repeated: bool,
+}
 
 /// Why an edit of the portal has not succeeded.
 #[derive(Debug)]
@@ -115,6 +124,8 @@ pub enum PortalEditError {
     /// The document has no room for more applications, requests or keys.
     DocumentFull,
     Application(ApplicationError),
+    /// A copy of the form was published too long ago to repeat its result, or its key has been revoked since.
+    Outdated,
     /// Other changes kept coming first, or there is no leader. Nothing was published.
     Busy,
     /// The change may still take effect.

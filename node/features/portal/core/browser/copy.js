@@ -1,4 +1,4 @@
-// Adds conveniences to the page of a new key, which also works without them.
+// Adds conveniences to the page of a new key and to forms, which also work without them.
 "use strict";
 
 for (const button of document.querySelectorAll("[data-copies]")) {
@@ -17,6 +17,9 @@ for (const button of document.querySelectorAll("[data-copies]")) {
   });
 }
 
-// Otherwise, reloading the page would send its form again, and issue another key.
+// The forms of a page that returns from the browser's memory would count as copies of those that it has sent.
+addEventListener("pageshow", (event) => event.persisted && document.querySelector("[name=nonce]") && location.reload());
+
+// Otherwise, reloading the page would send its form again.
 const reloads = document.querySelector("[data-reloads]");
 if (reloads) history.replaceState(null, "", reloads.dataset.reloads);

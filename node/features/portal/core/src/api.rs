@@ -34,33 +34,59 @@ impl<'a> Api<'a> {
         )
     }
 
-    /// Returns the operations that have all of the lower-case `words`, or `None` if the API is no result.
+    /// Returns the operations that have all `words`, or `None` if the API is no result. Those that have a word only in their
+    /// tags or their description come last.
     ///
     /// Words in the names of the API count for all its operations. If it has all words, no operation stands out.
-    pub(crate) fn search(&self, words: &[String]) -> Option<Vec<&'a Operation>> {
+    pub(crate) fn search(&self, words: &[&str]) -> Option<Vec<&'a Operation>> {
         let names =
             format!("{} {} {}", self.name, self.title(), self.scope.unwrap_or_default()).to_lowercase();
-        let others: Vec<_> = words.iter().filter(|word| !names.contains(word.as_str())).collect();
+        let words =
+            words.iter().map(|word| self.without_origin(word)).map(|word| (word, word.to_lowercase()));
+        let others: Vec<_> = words.filter(|(_, lower)| !names.contains(lower)).collect();
         if others.is_empty() {
             return Some(Vec::new());
         }
-        let matches = |operation: &&Operation| {
+        let base_path = self.description.base_path(self.path_prefix);
+        let matches = |operation: &Operation, prose: &str| {
             let Operation { method, path, name, summary, .. } = operation;
-            let text = format!("{method} {path} {name} {summary}").to_lowercase();
-            others.iter().all(|word| text.contains(word.as_str()))
+            let text = format!("{method} {base_path}{path} {name} {summary} {prose}").to_lowercase();
+            others.iter().all(|(word, lower)| text.contains(lower) || self.is_path_of(word, operation))
         };
-        let found: Vec<_> = self.operations().into_iter().filter(matches).collect();
-        (!found.is_empty()).then_some(found)
+        let (mut found, rest): (Vec<_>, Vec<_>) =
+            self.operations().into_iter().partition(|operation| matches(operation, ""));
+        found.extend(rest.into_iter().filter(|operation| matches(operation, &operation.prose)));
+        let about = self.description.about().to_lowercase();
+        (!found.is_empty() || others.iter().all(|(_, lower)| about.contains(lower))).then_some(found)
     }
 
-    /// Returns a command that calls the simplest operation that only reads.
+    /// Returns the path of a URL of this API, or else the word. A path loses its query.
+    fn without_origin<'w>(&self, word: &'w str) -> &'w str {
+        let path = self.origin.as_deref().and_then(|origin| word.strip_prefix(origin));
+        let word = path.filter(|path| path.starts_with('/')).unwrap_or(word);
+        if word.starts_with('/') { word.split('?').next().unwrap_or(word) } else { word }
+    }
+
+    /// Returns whether a request for `path`, which has values in place of variables, can reach the operation.
+    fn is_path_of(&self, path: &str, operation: &Operation) -> bool {
+        path.starts_with('/')
+            && self
+                .description
+                .find(self.path_prefix, operation.method, path)
+                .is_ok_and(|found| found.operation.index == operation.index)
+    }
+
+    /// Returns a command that calls an operation that only reads and needs no input, if there is one.
     pub(crate) fn curl(&self, key: &str) -> Option<String> {
-        let reading = self.operations().into_iter().filter(|operation| operation.method == "GET");
-        let simplest = reading.min_by_key(|operation| {
-            let required = operation.parameters.iter().filter(|parameter| parameter.required).count();
-            (operation.variables.len(), required, operation.deprecated)
-        });
-        let url = format!("{}{}", self.base_url(), simplest.map_or("/", |operation| operation.path.as_str()));
+        let needs_nothing = |operation: &&Operation| {
+            operation.method == "GET"
+                && operation.variables.is_empty()
+                && operation.parameters.iter().all(|parameter| !parameter.required)
+                && operation.body.as_ref().is_none_or(|body| !body.required)
+        };
+        let operations = self.operations().into_iter().filter(needs_nothing);
+        let url =
+            format!("{}{}", self.base_url(), operations.min_by_key(|operation| operation.deprecated)?.path);
         let globbing = if url.contains(['{', '[']) { " --globoff" } else { "" };
         let header = quote(&format!("x-api-key: {key}"));
         self.origin.is_some().then(|| format!("curl{globbing} -H {header} {}", quote(&url)))

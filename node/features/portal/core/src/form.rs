@@ -38,6 +38,18 @@ pub struct Done {
     token: String,
 }
 
+/// What all copies of one sent form have in common, at every node, and no other form has. Its parts are secret and
+/// independent of each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Submission {
+    /// Its idempotency key in the history.
+    pub id: [u8; 16],
+    /// For the id of the application that it creates.
+    pub application: [u8; 6],
+    /// For the API key that it issues.
+    pub key: [u8; 24],
+}
+
 impl Fields {
     /// Further fields are ignored.
     pub const COUNT_MAX: usize = 256;
@@ -111,6 +123,31 @@ impl Fields {
             )),
         }
     }
+}
+
+impl Submission {
+    /// The hidden field that differs each time that a page is loaded.
+    pub(crate) const NONCE: &'static str = "nonce";
+
+    /// A form without a nonce, as a script sends it, is never a copy: `random` then sets it apart.
+    pub fn of(keys: &Keys, action: &Action, fields: &Fields, random: [u8; 16]) -> Self {
+        let path = Route::Change(action.clone()).path();
+        let salt: &[u8] = if fields.get(Self::NONCE).is_empty() { &random } else { &[] };
+        let derive = |purpose: &str| {
+            let mut parts = vec![purpose.as_bytes(), salt, path.as_bytes()];
+            parts.extend(fields.0.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+            keys.secret_for(&parts)
+        };
+        Self {
+            id: first_bytes(derive("form id")),
+            application: first_bytes(derive("form application")),
+            key: first_bytes(derive("form key")),
+        }
+    }
+}
+
+fn first_bytes<const BYTES: usize>(secret: [u8; 32]) -> [u8; BYTES] {
+    std::array::from_fn(|at| secret[at])
 }
 
 impl Mistake {
@@ -302,6 +339,28 @@ mod tests {
         assert_eq!(next(Verb::Reject, "from=access"), "/access");
         assert_eq!(next(Verb::Request, "from=//other.example"), "/applications/app-1");
         assert_eq!(next(Verb::Delete, ""), "/applications");
+    }
+
+    #[test]
+    fn only_copies_of_a_form_are_the_same_submission() {
+        let secret = FleetSecret::parse(&[b'a'; 32]).unwrap();
+        let of = |tenant, verb, body: &str, random| {
+            let keys = secret.keys(tenant, "first", 0);
+            Submission::of(&keys, &edit(verb), &Fields::parse(body.as_bytes()), [random; 16])
+        };
+        let first = of("acme", Verb::IssueKey, "token=a&nonce=1", 0);
+        assert!(first == of("acme", Verb::IssueKey, "token=a&nonce=1", 1));
+        assert!(!first.key.starts_with(&first.id) && !first.key.starts_with(&first.application));
+        for other in [
+            of("beta", Verb::IssueKey, "token=a&nonce=1", 0),
+            of("acme", Verb::Delete, "token=a&nonce=1", 0),
+            of("acme", Verb::IssueKey, "token=b&nonce=1", 0),
+            of("acme", Verb::IssueKey, "token=a&nonce=2", 0),
+            of("acme", Verb::IssueKey, "token=a&nonce=1&label=x", 0),
+        ] {
+            assert!(other.id != first.id && other.application != first.application && other.key != first.key);
+        }
+        assert!(of("acme", Verb::IssueKey, "token=a", 0) != of("acme", Verb::IssueKey, "token=a", 1));
     }
 
     #[test]

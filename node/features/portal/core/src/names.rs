@@ -39,7 +39,8 @@ pub enum Topic {
         application: String,
         scope: String,
     },
-    /// The label of the key with this id, and who has issued it. Used links and ended sessions have this form too.
+    /// The label of the key with this id, who has issued it, and as `description` the id of its application. Used links and
+    /// ended sessions have this form too.
     Key(String),
 }
 
@@ -211,6 +212,17 @@ impl Names {
             Topic::Application(id) => Some((id.as_str(), stamped.record.name.as_str())),
             _ => None,
         })
+    }
+
+    /// Returns the id and the record of each key, including revoked ones. The last to be issued or revoked is first.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, &Record)> {
+        let keys = self.0.iter().filter_map(|(topic, stamped)| match topic {
+            Topic::Key(id) if !topic.is_about_sign_in() => Some((id.as_str(), stamped)),
+            _ => None,
+        });
+        let mut keys: Vec<_> = keys.collect();
+        keys.sort_by_key(|(_, stamped)| std::cmp::Reverse(stamped.stamp_ms));
+        keys.into_iter().map(|(id, stamped)| (id, &stamped.record))
     }
 
     /// Describes the scopes that an application has and requests by its document, and those that it was denied.

@@ -88,6 +88,11 @@ impl Keys {
         self.teams
     }
 
+    /// Returns a secret that is the same at every node, and that nobody can predict without these keys.
+    pub(crate) fn secret_for(&self, parts: &[&[u8]]) -> [u8; 32] {
+        derive(&hmac::Key::new(hmac::HMAC_SHA256, &self.seals), parts)
+    }
+
     /// Returns a text that is safe in URLs and cookies. `None` if the cipher fails.
     pub fn seal<T: Sealed>(&self, value: &T, now_s: u64, salt: Salt) -> Option<String> {
         let envelope = Envelope { expires_s: now_s.saturating_add(T::LIFETIME_S), value };
@@ -125,7 +130,7 @@ impl Keys {
 
     /// Each value has a key of its own, because anyone can have any number sealed by starting to sign in.
     fn cipher<T: Sealed>(&self, salt: &Salt) -> Option<LessSafeKey> {
-        let key = derive(&hmac::Key::new(hmac::HMAC_SHA256, &self.seals), &[T::PURPOSE.as_bytes(), salt]);
+        let key = self.secret_for(&[T::PURPOSE.as_bytes(), salt]);
         UnboundKey::new(&AES_256_GCM, &key).ok().map(LessSafeKey::new)
     }
 }

@@ -23,6 +23,8 @@ pub struct Frame {
     pub colour: Option<[u8; 3]>,
     pub user: Option<User>,
     pub done: Option<Done>,
+    /// A random text, by which a form that is sent twice differs from the same form of a page that was loaded again.
+    pub nonce: String,
     /// The number of requests for access that wait for this user, who is then an admin.
     pub open_requests: usize,
     /// The application's name and the scope of some of them.
@@ -44,6 +46,19 @@ pub struct User {
 
 /// The names of applications by their ids.
 pub type Names = BTreeMap<String, String>;
+
+/// The present and revoked keys of applications by their ids.
+pub type KnownKeys = BTreeMap<String, KnownKey>;
+
+/// What the call log says about a key.
+#[derive(Debug, Clone, Default)]
+pub struct KnownKey {
+    /// The id of its application.
+    pub application: String,
+    /// May be empty.
+    pub label: String,
+    pub is_revoked: bool,
+}
 
 /// An API that the session may see.
 #[derive(Debug, Clone)]
@@ -145,6 +160,7 @@ pub struct UsagePage<'a> {
 pub struct CallsPage<'a> {
     pub query: &'a CallsQuery,
     pub names: &'a Names,
+    pub keys: &'a KnownKeys,
     pub page: &'a CallPage,
     /// For how many days calls are kept; `None` if the portal has no call log.
     pub retention_days: Option<u64>,

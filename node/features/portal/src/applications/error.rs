@@ -73,6 +73,9 @@ impl Error {
             PortalEditError::DocumentFull => Self::full(),
             PortalEditError::Busy => Self::unsaved(),
             PortalEditError::Application(error) => error.into(),
+            PortalEditError::Outdated => Self::Conflict(
+                "This form was sent before, and has had its effect then. Nothing was changed now.".to_owned(),
+            ),
             PortalEditError::Unavailable => Self::Unavailable(
                 "The change was not confirmed in time, and may still take effect. Reload the page before you try again.".to_owned(),
             ),

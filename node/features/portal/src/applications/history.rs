@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_editing::key_id;
 use graticule_node_policy::policy::ConsumerName;
+use graticule_node_portal_core::names::Topic;
+use graticule_node_portal_core::view::{KnownKey, KnownKeys};
 
 use super::overview::Overview;
 use crate::backend::CallSelection;
@@ -12,6 +15,8 @@ use crate::backend::CallSelection;
 pub(crate) struct History {
     /// By id. Applications that were deleted long ago may be missing.
     pub(crate) names: BTreeMap<String, String>,
+    /// The keys of those applications. Of the revoked ones, only the last are known.
+    pub(crate) keys: KnownKeys,
     is_admin: bool,
     present: BTreeSet<String>,
     /// The lineages that include deleted applications.
@@ -37,7 +42,7 @@ impl History {
                 names.entry(id.to_owned()).or_insert_with(|| format!("{name} (deleted)"));
             }
         }
-        Self { names, is_admin: actor.is_admin, present, lineages }
+        Self { keys: keys_of(overview, &names), names, is_admin: actor.is_admin, present, lineages }
     }
 
     /// Returns whose calls a page shows; `None` for everyone's. `selected` can only narrow what a developer sees.
@@ -46,7 +51,7 @@ impl History {
             return (!self.is_admin).then(|| CallSelection {
                 consumers: self.present.iter().cloned().collect(),
                 lineages: self.lineages.iter().cloned().collect(),
-                has_anonymous: false,
+                ..CallSelection::default()
             });
         };
         let is_visible = self.is_admin
@@ -55,7 +60,44 @@ impl History {
         let consumers = if is_visible { vec![id.to_owned()] } else { Vec::new() };
         Some(CallSelection { consumers, ..CallSelection::default() })
     }
+
+    /// Returns the ids of the revoked keys of the `selected` application, or of all.
+    pub(crate) fn revoked_keys(&self, selected: Option<&str>) -> Vec<String> {
+        let is_selected = |key: &KnownKey| selected.is_none_or(|id| id == key.application);
+        self.keys
+            .iter()
+            .filter(|(_, key)| key.is_revoked && is_selected(key))
+            .map(|(id, _)| id.clone())
+            .collect()
+    }
 }
+
+fn keys_of(overview: &Overview, applications: &BTreeMap<String, String>) -> KnownKeys {
+    let mut keys = KnownKeys::new();
+    for (digest, consumer) in overview.tenant.gate.iter().flat_map(|gate| gate.consumers.keys()) {
+        if applications.contains_key(consumer.name.as_str()) {
+            let id = key_id(digest);
+            let label =
+                overview.names.get(&Topic::Key(id.clone())).map_or_default(|record| record.name.clone());
+            keys.insert(id, KnownKey { application: consumer.name.to_string(), label, is_revoked: false });
+        }
+    }
+    let keys_max = keys.len() + REVOKED_KEYS_MAX;
+    for (id, record) in overview.names.keys() {
+        if keys.len() < keys_max && applications.contains_key(&record.description) {
+            let key = KnownKey {
+                application: record.description.clone(),
+                label: record.name.clone(),
+                is_revoked: true,
+            };
+            keys.entry(id.to_owned()).or_insert(key);
+        }
+    }
+    keys
+}
+
+/// Their ids have to fit into a call between nodes.
+const REVOKED_KEYS_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests {

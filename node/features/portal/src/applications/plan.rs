@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use graticule_node_base::text::Hex;
 use graticule_node_base::utc;
-use graticule_node_control::tokens::new_api_key;
+use graticule_node_control::tokens::api_key_of;
 use graticule_node_editing::{ApplicationEdit, Operation, key_id, vacant_lineage};
-use graticule_node_policy::policy::{ApiKeyDigest, ConsumerName, OpenApi};
+use graticule_node_policy::policy::{ApiKeyDigest, ConsumerName, OpenApi, Tenant};
 use graticule_node_portal_core::applications::{
     APPLICATIONS_PER_TEAM_MAX, Act, Command, Field, KEYS_PER_APPLICATION_MAX, NAME_CHARS_MAX,
 };
+use graticule_node_portal_core::form::Submission;
 use graticule_node_portal_core::names::{Decision, Names, Record, Topic, team_hash};
 use graticule_node_portal_core::session::personal_team;
 
@@ -35,6 +36,7 @@ struct Planner<'p> {
     overview: &'p Overview,
     /// The id. That of a new application begins a lineage, until `create` finds one to continue.
     application: String,
+    submission: Submission,
     correction: Option<Correction>,
     names: Vec<(Topic, Record)>,
     decisions: Vec<(Topic, Record)>,
@@ -45,15 +47,17 @@ impl Plan {
     pub(super) fn of(
         overview: &Overview,
         command: Command,
+        submission: Submission,
         correction: Option<Correction>,
     ) -> Result<Self, Error> {
         if matches!(command, Command::Approve { .. } | Command::Reject { .. }) && !overview.actor.is_admin {
             return Err(Error::AdminOnly);
         }
-        let application = command.application().map_or_else(new_id, |id| Ok(id.to_owned()))?;
+        let application = command.application().map_or_else(|| new_id(submission), str::to_owned);
         let mut planner = Planner {
             overview,
             application,
+            submission,
             correction,
             names: Vec::new(),
             decisions: Vec::new(),
@@ -114,7 +118,7 @@ impl Planner<'_> {
             Command::ExpireKey { key, expires_s, .. } => {
                 Operation::ExpireKey { id: key, expires: written_time(expires_s)? }
             }
-            Command::RevokeKey { key, .. } => Operation::RevokeKey { id: key },
+            Command::RevokeKey { key, .. } => self.revoke_key(key),
         })
     }
 
@@ -147,7 +151,7 @@ impl Planner<'_> {
         let hash = team_hash(&actor.team_key, team);
         let earlier_hashes: BTreeSet<_> = names.hashes_of(team).map(str::to_owned).collect();
         let lineages = names.lineages(Some(&earlier_hashes.iter().chain([&hash]).cloned().collect()));
-        self.continue_lineage(&lineages)?;
+        self.continue_lineage(&lineages);
         self.note_owner(&hash);
         self.names.push((Topic::Team(hash.clone()), Record { name: team.to_owned(), ..Record::default() }));
         self.names.push((Topic::Creation(self.application.clone()), self.signed(String::new())));
@@ -160,16 +164,15 @@ impl Planner<'_> {
     }
 
     /// Makes the new application the successor of the last deleted one that has none, whose counts it then continues.
-    fn continue_lineage(&mut self, lineages: &[String]) -> Result<(), Error> {
+    fn continue_lineage(&mut self, lineages: &[String]) {
         let consumers = self.overview.tenant.gate.iter().flat_map(|gate| gate.consumers.all());
         let vacant = match self.correction.take() {
             Some(Correction(lineage)) => lineage,
             None => vacant_lineage(lineages, consumers.map(|consumer| consumer.name.as_str())).cloned(),
         };
         if let Some(lineage) = vacant {
-            self.application = successor_id(&lineage, random()?);
+            self.application = successor_id(&lineage, self.submission);
         }
-        Ok(())
     }
 
     fn delete(&mut self) -> Operation {
@@ -184,7 +187,7 @@ impl Planner<'_> {
     /// Records whose the application's lineage is. A name that an operator has chosen can have no successor.
     fn note_owner(&mut self, team_hash: &str) {
         let lineage = ConsumerName::lineage_of(&self.application);
-        if ConsumerName::lineage_of(&successor_id(lineage, [0; SUCCESSOR_BYTES])) == lineage {
+        if ConsumerName::lineage_of(&successor_id(lineage, self.submission)) == lineage {
             self.decisions
                 .push((Topic::lineage(lineage), Record { name: team_hash.to_owned(), ..Record::default() }));
         }
@@ -222,11 +225,21 @@ impl Planner<'_> {
             return Err(Error::invalid(Field::Expiry, "Select an expiry in the future."));
         }
         let expires = expires_s.map(written_time).transpose()?;
-        let secret = new_api_key().map_err(|_| Error::internal())?;
+        let secret = api_key_of(self.submission.key);
         let digest = ApiKeyDigest::of(secret.as_bytes());
-        self.names.push((Topic::Key(key_id(&digest)), Record { name: label, ..self.signed(String::new()) }));
+        let record =
+            Record { name: label, description: self.application.clone(), ..self.signed(String::new()) };
+        self.names.push((Topic::Key(key_id(&digest)), record));
         self.key = Some(IssuedKey { secret });
         Ok(Operation::AddKey { digest, expires, keys_max: KEYS_PER_APPLICATION_MAX })
+    }
+
+    /// Records whose the key was, also if the portal has not issued it, so that its team sees who still tries it.
+    fn revoke_key(&mut self, id: String) -> Operation {
+        let topic = Topic::Key(id.clone());
+        let known = self.overview.names.get(&topic).cloned().unwrap_or_default();
+        self.decisions.push((topic, Record { description: self.application.clone(), ..known }));
+        Operation::RevokeKey { id }
     }
 
     /// Returns a record that the actor has done something now.
@@ -242,20 +255,22 @@ impl Planner<'_> {
     }
 }
 
-/// Returns the name of a new lineage. It is random, so it continues no count of another team.
-fn new_id() -> Result<String, Error> {
-    Ok(format!("app-{}", Hex(&random::<ID_BYTES>()?)))
+/// Returns the id of the application that a copy of a form has created. Whatever its lineage, it has the same end.
+pub(super) fn created_by(tenant: &Tenant, submission: Submission) -> Option<String> {
+    let end = successor_id("", submission);
+    let consumers = tenant.gate.iter().flat_map(|gate| gate.consumers.all());
+    consumers.map(|consumer| consumer.name.as_str()).find(|name| name.ends_with(&end)).map(str::to_owned)
+}
+
+/// Returns the name of a new lineage. Nobody can choose it, so it continues no count of another team.
+fn new_id(submission: Submission) -> String {
+    format!("app-{}", Hex(&submission.application))
 }
 
 /// Returns a name of its own, so that neither backends nor open forms take a successor for its predecessor.
-fn successor_id(lineage: &str, random: [u8; SUCCESSOR_BYTES]) -> String {
-    format!("{lineage}{}", Hex(&random))
-}
-
-fn random<const BYTES: usize>() -> Result<[u8; BYTES], Error> {
-    let mut random = [0; BYTES];
-    aws_lc_rs::rand::fill(&mut random).map_err(|_| Error::internal())?;
-    Ok(random)
+fn successor_id(lineage: &str, submission: Submission) -> String {
+    let [_, _, end @ ..] = submission.application;
+    format!("{lineage}{}", Hex(&end))
 }
 
 /// Returns a time as documents have it.
@@ -263,6 +278,3 @@ fn written_time(unix_s: u64) -> Result<String, Error> {
     let written = (unix_s <= utc::TIME_S_MAX).then(|| utc::rfc_3339(unix_s));
     written.ok_or_else(|| Error::invalid(Field::Expiry, "Select an earlier expiry."))
 }
-
-const ID_BYTES: usize = 6;
-const SUCCESSOR_BYTES: usize = 4;

@@ -3,7 +3,7 @@
 use graticule_node_portal_core::applications::AccessState;
 use graticule_node_portal_core::form::{Attempt, Done, Fields, Mistake};
 use graticule_node_portal_core::route::Action;
-use graticule_node_portal_core::view::IssuedKeyPage;
+use graticule_node_portal_core::view::{Api, IssuedKeyPage};
 use graticule_node_state::PortalRequest;
 
 use super::outcome::{Outcome, apply};
@@ -23,7 +23,7 @@ pub(super) async fn submit(
         Err(mistake) => return show_again(member, 422, Attempt { action, fields, mistake }).await,
     };
     let outcome = if member.visit.server.applications.publisher.can_sign() {
-        apply(member, command).await
+        apply(member, &action, &fields, command).await
     } else if member.visit.tenant.is_managed {
         Box::pin(relay::submit(member, request)).await.unwrap_or_else(Outcome::from)
     } else {
@@ -86,7 +86,8 @@ async fn show_key(
             all.any(|access| access.scope == scope && access.state == AccessState::Granted)
         };
         let mut apis = apis::visible(member);
-        apis.retain(|api| api.scope.is_some_and(is_granted) && !api.is_draft);
+        let is_open = |api: &Api<'_>| !api.is_draft && api.sunset_s.is_none_or(|end_s| frame.now_s < end_s);
+        apis.retain(|api| api.scope.is_some_and(is_granted) && is_open(api));
         IssuedKeyPage { application: &application, secret: &secret, apis: &apis, is_confirmed }.render(frame)
     });
     Ok(Reply::page(rendering.await?))

@@ -1,8 +1,11 @@
 //! Applies the command of a form, and says what has become of it.
 
 use graticule_node_portal_core::applications::{Command, Field};
+use graticule_node_portal_core::form::{Fields, Submission};
+use graticule_node_portal_core::route::Action;
 use serde::{Deserialize, Serialize};
 
+use super::random;
 use super::reply::Failure;
 use super::visit::Member;
 use crate::applications::{self, Error};
@@ -27,9 +30,12 @@ pub(super) enum Outcome {
     },
 }
 
-/// Applies a command at this node.
-pub(super) async fn apply(member: &Member, command: Command) -> Outcome {
-    match Box::pin(applications::apply(&member.visit.server.applications, &member.actor(), command)).await {
+/// Applies the command of a form at this node, unless a copy of the form has done so at any node.
+pub(super) async fn apply(member: &Member, action: &Action, fields: &Fields, command: Command) -> Outcome {
+    let Ok(random) = random() else { return Failure::internal().into() };
+    let submission = Submission::of(&member.keys, action, fields, random);
+    let state = &member.visit.server.applications;
+    match Box::pin(applications::apply(state, &member.actor(), command, submission)).await {
         Ok(applied) => Outcome::Applied {
             application: applied.application,
             key: applied.key.map(|key| key.secret),

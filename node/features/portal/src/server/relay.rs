@@ -247,8 +247,10 @@ async fn apply(visit: &Visit, keys: &Keys, form: &Form) -> Result<Outcome, Failu
     let route = Route::parse("POST", &form.path)?;
     member.authorize(&route)?;
     let Route::Change(action) = route else { return Err(Failure::not_found()) };
-    let command = action.command(&member.read_form(form.body.as_bytes())?, visit.now_s);
-    Ok(outcome::apply(&member, command.map_err(|mistake| Failure::new(422, mistake.message))?).await)
+    let fields = member.read_form(form.body.as_bytes())?;
+    let command =
+        action.command(&fields, visit.now_s).map_err(|mistake| Failure::new(422, mistake.message))?;
+    Ok(outcome::apply(&member, &action, &fields, command).await)
 }
 
 const NO_SIGNER: &str = "Nothing was changed, because no node that can sign changes is within reach. Try again later. If it \

@@ -44,15 +44,19 @@ pub(super) async fn usage_csv(member: &Member) -> Result<Reply, Failure> {
 pub(super) async fn calls(member: &Member) -> Result<Reply, Failure> {
     let Visit { server, tenant, query, .. } = &member.visit;
     let query = CallsQuery::read(query);
-    let (names, consumers) = select(member, query.consumer.as_deref()).await?;
-    // A call with a wrong key belongs to no team. Whoever has its id may see what has become of it.
+    let history = Box::pin(applications::history(&server.applications, &member.actor())).await?;
+    let selected = query.consumer.as_deref();
+    // A call with a key that no team has had belongs to none. Whoever has its id may see what has become of it.
     let has_anonymous = query.request_id.is_some() && query.consumer.is_none();
-    let consumers = consumers.map(|selection| CallSelection { has_anonymous, ..selection });
+    let revoked_keys = history.revoked_keys(selected);
+    let consumers =
+        history.select(selected).map(|selection| CallSelection { has_anonymous, revoked_keys, ..selection });
     let page = server.reports.calls(tenant, consumers, &query).await?;
     let retention = tenant.portal.as_ref().and_then(|portal| portal.calls);
     let retention_days = retention.map(|retention| retention.as_secs().div_ceil(86_400));
     let rendering = member.render(move |_, frame| {
-        CallsPage { query: &query, names: &names, page: &page, retention_days }.render(frame)
+        CallsPage { query: &query, names: &history.names, keys: &history.keys, page: &page, retention_days }
+            .render(frame)
     });
     Ok(Reply::page(rendering.await?))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use graticule_node_base::text::Hex;
 use graticule_node_policy::policy::{Policy, Tenant};
 use graticule_node_portal_core::form::{Done, Fields};
 use graticule_node_portal_core::route::Route;
@@ -178,7 +179,8 @@ impl Member {
         };
         let done = Done::read(&self.visit.query, &self.keys, &self.session, self.visit.now_s);
         let open_requests = if self.is_admin() { open_requests(&self.visit.tenant).count() } else { 0 };
-        Frame { user: Some(user), done, open_requests, ..self.visit.frame() }
+        let nonce = random::<16>().map_or_default(|random| Hex(&random).to_string());
+        Frame { user: Some(user), done, nonce, open_requests, ..self.visit.frame() }
     }
 
     /// Renders a page off the control runtime.

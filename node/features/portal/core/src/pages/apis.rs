@@ -51,7 +51,7 @@ impl HtmlSafe for ApiHtml<'_> {}
 
 impl ApisPage<'_> {
     pub fn render(&self, frame: &Frame) -> String {
-        let words: Vec<_> = self.search.split_whitespace().take(WORDS_MAX).map(str::to_lowercase).collect();
+        let words: Vec<_> = self.search.split_whitespace().take(WORDS_MAX).collect();
         let mut cards: Vec<_> = self.apis.iter().filter_map(|api| Card::of(api, &words)).collect();
         cards.sort_by_key(|card| (card.api.is_deprecated, card.api.is_draft));
         let empty = if self.apis.is_empty() {
@@ -74,7 +74,7 @@ impl ApisPage<'_> {
 }
 
 impl<'a> Card<'a> {
-    fn of(api: &'a Api<'a>, words: &[String]) -> Option<Self> {
+    fn of(api: &'a Api<'a>, words: &[&str]) -> Option<Self> {
         let all = api.operations();
         let found = api.search(words)?;
         let (found, shown_max) =

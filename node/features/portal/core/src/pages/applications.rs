@@ -144,7 +144,7 @@ impl ApplicationPage<'_> {
         expiries.extend([7, 30, 90, 365].map(Choice::in_days));
         let confirmation = vec![Choice::new(
             "yes",
-            "Revoke all its keys, and delete it for good. Its usage stays, and counts towards the quota of your next application.",
+            "Revoke all its keys, and delete it for good. Its usage stays, and may count towards the quota of a later application of the same owner.",
         )];
         let consumer = crate::route::encode(&application.id);
         let html = ApplicationHtml {
@@ -267,7 +267,7 @@ impl IssuedKeyPage<'_> {
     pub fn render(&self, frame: &Frame) -> String {
         let reachable = self.apis.iter().filter(|api| api.origin.is_some());
         let api: Option<&Api<'_>> =
-            reachable.min_by_key(|api| (api.is_draft, api.is_deprecated, api.scope.is_none()));
+            reachable.min_by_key(|api| (api.curl(self.secret).is_none(), api.is_deprecated));
         let html = IssuedKeyHtml {
             secret: self.secret,
             curl: api.and_then(|api| api.curl(self.secret)),

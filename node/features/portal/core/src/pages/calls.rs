@@ -99,13 +99,25 @@ impl CallsPage<'_> {
         vec![
             Cell::text(utc::time_of_day(time_s)).detailed(utc::day(time_s)),
             Cell::optional(call.operation.as_deref()).detailed(method_and_api.trim_end()),
-            Cell::text(format::consumer(self.names, call.consumer.as_deref())),
+            self.caller(call),
             status.detailed(remark(call)),
             Cell::text(format::duration(call.duration_us)),
             Cell::optional(call.serving.as_ref().map(place).as_deref())
                 .detailed(entry.map_or_default(|entry| format!("received in {}", place(entry)))),
             Cell::text(&call.request_id),
         ]
+    }
+
+    /// Names the application and the key. A call with a revoked key has no consumer, but the key has had one.
+    fn caller(&self, call: &LoggedCall) -> Cell {
+        let id = call.key.as_deref().unwrap_or_default();
+        let Some(key) = self.keys.get(id) else {
+            return Cell::text(format::consumer(self.names, call.consumer.as_deref())).detailed(id);
+        };
+        let application = call.consumer.as_deref().unwrap_or(&key.application);
+        let name = if key.label.is_empty() { id.to_owned() } else { format!("{}, {id}", key.label) };
+        let state = if key.is_revoked { " (revoked)" } else { "" };
+        Cell::text(format::consumer(self.names, Some(application))).detailed(name + state)
     }
 }
 
@@ -128,7 +140,7 @@ fn remark(call: &LoggedCall) -> String {
 const COLUMNS: &[Column] = &[
     Column::Text("Time (UTC)"),
     Column::Text("Operation"),
-    Column::Text("Application"),
+    Column::Text("Application and key"),
     Column::Text("Status"),
     Column::Number("Duration"),
     Column::Text("Served in"),

@@ -7,7 +7,7 @@ use askama::filters::HtmlSafe;
 
 use super::format;
 use crate::applications::Field;
-use crate::form::{Attempt, field_name};
+use crate::form::{Attempt, Submission, field_name};
 use crate::query::PERIODS_DAYS;
 use crate::route::{Action, Route};
 use crate::view::{Frame, Names};
@@ -62,6 +62,7 @@ pub(super) struct Form {
 /// Makes the forms of one page.
 pub(super) struct Forms<'a> {
     token: &'a str,
+    nonce: &'a str,
     /// The value of the field that leads back to the page.
     from: &'static str,
     attempt: Option<&'a Attempt>,
@@ -186,7 +187,7 @@ impl Button {
 impl<'a> Forms<'a> {
     pub(super) fn new(frame: &'a Frame, from: &'static str, attempt: Option<&'a Attempt>) -> Self {
         let token = frame.user.as_ref().map_or("", |user| user.token.as_str());
-        Self { token, from, attempt, count: Cell::new(0) }
+        Self { token, nonce: &frame.nonce, from, attempt, count: Cell::new(0) }
     }
 
     /// Returns a form that goes where its first button does. `scope` is the one that it is about.
@@ -202,7 +203,12 @@ impl<'a> Forms<'a> {
                 input.restore(attempt);
             }
         }
-        let hidden = [("token", self.token), ("from", self.from), ("scope", scope.unwrap_or_default())];
+        let hidden = [
+            ("token", self.token),
+            (Submission::NONCE, self.nonce),
+            ("from", self.from),
+            ("scope", scope.unwrap_or_default()),
+        ];
         let hidden = hidden.into_iter().filter(|(_, value)| !value.is_empty());
         Form {
             target: buttons.first().map_or_default(Button::target),

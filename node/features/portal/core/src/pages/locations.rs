@@ -120,7 +120,7 @@ impl LocationsPage<'_> {
 fn countries(row: &LocationRow) -> (&str, &str) {
     (
         row.receiving_country.as_deref().unwrap_or("Unknown"),
-        row.serving_country.as_deref().unwrap_or("Refused"),
+        row.serving_country.as_deref().unwrap_or("Not forwarded"),
     )
 }
 

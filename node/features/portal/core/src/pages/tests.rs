@@ -13,7 +13,8 @@ use crate::query::{CallsQuery, LocationsQuery, UsageQuery};
 use crate::route::{Action, Verb};
 use crate::view::{
     AccessPage, Api, ApiPage, ApisPage, ApplicationPage, ApplicationsPage, Callers, CallsPage, DomainsPage,
-    ErrorPage, Frame, IssuedKeyPage, KeysPage, LocationsPage, Names, Rule, SignInPage, UsagePage, User,
+    ErrorPage, Frame, IssuedKeyPage, KeysPage, KnownKey, KnownKeys, LocationsPage, Names, Rule, SignInPage,
+    UsagePage, User,
 };
 
 const HOSTILE: &str = "\"'><xss onload=x>\u{2069}\u{202e}";
@@ -53,9 +54,9 @@ fn listing(text: &str) -> Listing {
 fn description(text: &str) -> Description {
     let document = json!({
         "openapi": "3.1.0",
-        "info": { "title": text, "version": text },
+        "info": { "title": text, "version": text, "description": "For wholesalers." },
         "paths": {
-            "/orders/{id}": { "get": { "summary": text } },
+            "/orders/{id}": { "get": { "summary": text, "tags": ["Tracking"], "description": "Shows the parcel in a list." } },
             "/o'rders": { "get": { "summary": "List the orders" }, "post": { "summary": "Place one", "deprecated": true } },
         },
     });
@@ -113,8 +114,11 @@ fn pages_of_traffic(text: &str, frame: &Frame, coverage: &Coverage) -> Vec<Strin
         coverage: coverage.clone(),
     };
     let quota = QuotaUsage { budget: text.into(), consumer: some(), unit: some(), ..QuotaUsage::default() };
+    let key = KnownKey { application: text.into(), label: text.into(), is_revoked: true };
+    let keys = &KnownKeys::from([(text.into(), key)]);
     let call = LoggedCall {
         consumer: some(),
+        key: some(),
         api: some(),
         operation: some(),
         method: text.into(),
@@ -139,7 +143,7 @@ fn pages_of_traffic(text: &str, frame: &Frame, coverage: &Coverage) -> Vec<Strin
     vec![
         UsagePage { query: &UsageQuery { days: 7, consumer: some() }, names, usage, quotas: Some(&[quota]) }
             .render(frame),
-        CallsPage { query, names, page, retention_days: Some(7) }.render(frame),
+        CallsPage { query, names, keys, page, retention_days: Some(7) }.render(frame),
         LocationsPage { query: LocationsQuery { days: 7 }, rules, locations, has_evidence: true }
             .render(frame),
     ]
@@ -285,6 +289,39 @@ fn search_finds_apis_and_operations_by_all_words() {
     assert!(search("place POST").contains("Place one") && !search("place POST").contains("List the orders"));
     assert!(search("place").contains("(deprecated)") && !search("list").contains("(deprecated)"));
     assert!(search("place get").contains("Nothing matches"));
+}
+
+#[test]
+fn search_finds_pasted_requests_tags_and_words_of_descriptions() {
+    let description = description("Shop");
+    let api = api("shop", &description);
+    let paths = |search: &str| {
+        let found = api.search(&search.split(' ').collect::<Vec<_>>())?;
+        Some(found.iter().map(|operation| operation.path.as_str()).collect::<Vec<_>>())
+    };
+    for search in
+        ["GET /v1/orders", "/v1/orders/17", "GET https://api.example/v1/orders/17?a=b", "tracking", "Parcel"]
+    {
+        assert_eq!(paths(search), Some(vec!["/orders/{id}"]), "{search}");
+    }
+    assert_eq!(paths("list"), Some(vec!["/o'rders", "/orders/{id}"]));
+    assert_eq!(paths("wholesalers"), Some(Vec::new()));
+    assert_eq!([paths("GET /v2/orders"), paths("POST /v1/orders/17")], [None, None]);
+}
+
+#[test]
+fn no_example_is_given_that_lacks_an_input() {
+    let required = json!([{ "name": "day", "in": "query", "required": true }]);
+    let paths = json!({ "/a": { "get": { "parameters": required }, "post": {} }, "/b/{id}": { "get": {} } });
+    let demanding =
+        Description::read(json!({ "openapi": "3.1.0", "paths": paths }).to_string().as_bytes()).unwrap();
+    let simple = description("Shop");
+    let apis = [api("reports", &demanding), api("shop", &simple)];
+    let page = |apis| {
+        IssuedKeyPage { application: "a", secret: "b", apis, is_confirmed: true }.render(&frame("a", false))
+    };
+    assert!(!page(&apis[..1]).contains("curl") && page(&apis[..1]).contains("/apis/reports"));
+    assert!(page(&apis).contains("rders") && page(&apis).contains("/apis/shop"));
 }
 
 #[test]
