@@ -46,7 +46,8 @@ class InChromium(PortalCase):
             routes += f'[[route]]\npath_prefix = "/{name}"\nopenapi.file = "apis/{name}.json"\n'
         write(cls.fleet.documents / "plans/large.toml", PLAN + routes)
         write(cls.fleet.documents / "apis/visits.json", json.dumps(VISITS))
-        write(cls.fleet.documents / "plans/visits.toml", PLAN + '[[route]]\npath_prefix = "/v3"\nopenapi.file = "apis/visits.json"\n')
+        route = '[[route]]\npath_prefix = "/v3"\nopenapi.file = "apis/visits.json"\n'
+        write(cls.fleet.documents / "plans/visits.toml", PLAN + route)
 
     @classmethod
     def setUpClass(cls) -> None:

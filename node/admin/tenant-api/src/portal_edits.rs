@@ -58,7 +58,7 @@ pub(crate) async fn publish(
         let now_s = state.shared.time.now_s(&*state.world.clock);
         let call = Call::of_portal(portal_edit.tenant.clone(), edit.target.clone(), version, now_s)?;
         let identity = Identity::of_form(&portal_edit.tenant, portal_edit.idempotency_key);
-        match Box::pin(writes::publish(state, history, call, edit, identity)).await {
+        match Box::pin(writes::publish_once(state, history, call, edit, identity)).await {
             // A copy of the form has come first, which the next round finds.
             Ok(None) => {}
             Err(refusal) if refusal.problem().status == PRECONDITION_FAILED => {}

@@ -56,8 +56,20 @@ pub(super) async fn remove_by_patch(
     Write::new(state, history, call, edit, identity)?.respond(None).await
 }
 
-/// Publishes an edit, and returns without waiting for the nodes. Returns `None` if an earlier call has had this `identity`.
+/// Publishes an edit, and returns without waiting for the nodes.
 pub(super) async fn publish(
+    state: &TenantApiState,
+    history: &HistoryHandle,
+    call: Call,
+    edit: Edit,
+) -> Result<Rollout, Refusal> {
+    let tenant = call.tenant()?.clone();
+    let outcome = Write::new(state, history, call, edit, None)?.publish_after_rollouts().await?;
+    Ok(outcome.rollout(&history.state(), &tenant, false))
+}
+
+/// Like [`publish`], but returns `None` if an earlier call has had this `identity`.
+pub(super) async fn publish_once(
     state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
