@@ -18,7 +18,7 @@ CLIENT = "#reference [role=dialog]"
 VISIT = {"type": "object", "properties": {"until": {"anyOf": [{"type": "string", "format": "date-time"}, {"type": "null"}]}}}
 BOOK = shop.operation("book", "Book a visit", requestBody={"content": {"application/json": {"schema": VISIT}}})
 ROOMS = {f"/room{number}": {"get": shop.operation(f"room{number}", f"Read room {number}")} for number in range(20)}
-VISITS = shop.description("Visits", "1", "", {"/visits": {"post": BOOK}} | ROOMS)
+VISITS = shop.description("Visits", "1", "", {"/bookings": {"post": BOOK}} | ROOMS)
 # Returns whether the status of a response is uncovered.
 SHOWS_STATUS = """const status = [...document.querySelectorAll('#reference [role=dialog] a')].find(one => one.innerText.includes('401'))
 const { x, y, width, height } = status.getBoundingClientRect()
@@ -46,7 +46,7 @@ class InChromium(PortalCase):
             routes += f'[[route]]\npath_prefix = "/{name}"\nopenapi.file = "apis/{name}.json"\n'
         write(cls.fleet.documents / "plans/large.toml", PLAN + routes)
         write(cls.fleet.documents / "apis/visits.json", json.dumps(VISITS))
-        route = '[[route]]\npath_prefix = "/v3"\nopenapi.file = "apis/visits.json"\n'
+        route = '[[route]]\npath_prefix = "/visits"\nopenapi.file = "apis/visits.json"\n'
         write(cls.fleet.documents / "plans/visits.toml", PLAN + route)
 
     @classmethod
@@ -191,7 +191,7 @@ class InChromium(PortalCase):
         window.open("/apis/visits")
         window.until_shown('"until": "2030-01-31T12:00:00Z"', "#reference")
         window.resize(1280, 1400)
-        window.open("/apis?q=GET+/v3/room8")
+        window.open("/apis?q=GET+/visits/room8")
         window.follow("/room8")
         middle = "return document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('.section')?.innerText ?? ''"
         eventually("it reaches the middle of the window", lambda: window.run(middle).startswith("Read room 8"))
