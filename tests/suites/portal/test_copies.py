@@ -53,10 +53,10 @@ class Copies(PortalCase):
     def click_every_form_twice(self, is_first_applied: bool) -> None:
         def send(window: Window, button: str, expected: str, changes: int = 1) -> None:
             with self.subTest(button):
-                before = self.version()
+                before = self.changes()
                 self.double_click(window, button, is_first_applied)
                 self.assertIn(expected, window.text("main"))
-                self.assertEqual((window.text("[role=alert]"), self.version() - before), ("", changes))
+                self.assertEqual((window.text("[role=alert]"), self.changes() - before), ("", changes))
 
         def request_access() -> None:
             developer.reload_until(application, "Request access")
@@ -114,8 +114,9 @@ class Copies(PortalCase):
         window.until_loaded(loads)
         self.assertIn([page.status for page in pages], ([200, 200], [303, 303]), pages)
 
-    def version(self) -> int:
-        return max(self.call("GET", self.tenant, node=node)[1]["version"] for node in self.fleet.nodes)
+    def changes(self) -> int:
+        """Each change takes two versions, one of them for its rollback."""
+        return max(self.call("GET", self.tenant, node=node)[1]["version"] for node in self.fleet.nodes) // 2
 
     def until_status(self, key: str, status: int) -> None:
         eventually(f"the key gets {status}", lambda: self.request(self.tenant, "/v1/orders", key).status == status)
