@@ -125,6 +125,7 @@ class Calls(PortalCase):
         self.assertGreater(relayed.pop("duration_us"), 0)
         self.assertLess(relayed.pop("time_us"), invalid["time_us"])
         self.assertRegex(relayed.pop("time"), r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$")
+        self.assertRegex(relayed.pop("key"), r"^key-[0-9a-f]{16}$")
         names = {"consumer": "shop", "api": "orders", "operation": "getOrder", "method": "GET", "request_id": "relayed"}
         places = {"receiving": {"region": "us-east", "country": "US"}, "serving": {"region": "eu-west", "country": "IE"}}
         self.assertEqual(relayed, names | places | {"status": 200, "cached": False})
