@@ -68,6 +68,20 @@ pub(super) async fn publish(
     Ok(outcome.rollout(&history.state(), &tenant, false))
 }
 
+/// Like [`publish`], but returns `None` if an earlier call has had this `identity`.
+pub(super) async fn publish_once(
+    state: &TenantApiState,
+    history: &HistoryHandle,
+    call: Call,
+    edit: Edit,
+    identity: Identity,
+) -> Result<Option<Rollout>, Refusal> {
+    let tenant = call.tenant()?.clone();
+    let outcome = Write::new(state, history, call, edit, Some(identity))?.publish_after_rollouts().await?;
+    let is_repeated = matches!(outcome.draft.kind, DraftKind::Repeated(_));
+    Ok((!is_repeated).then(|| outcome.rollout(&history.state(), &tenant, false)))
+}
+
 /// Generates a key for the consumer of a call. `new` has its name and expiry.
 pub(super) async fn create_key(
     state: &TenantApiState,
