@@ -1,7 +1,7 @@
 """Stop sequences and defaults at models that refuse them, as the SDKs see them."""
 
 from case import ScriptedCase, tenant, text
-from provider import DONE, STALL, USAGE, chunk, completion, failure, stream, whole
+from provider import DONE, USAGE, chunk, completion, failure, stream, whole
 from speakers import ResponsesSpeaker
 
 PIECES = "Thought: look it up. Obser", "vation: invented"
@@ -42,12 +42,9 @@ class Stops(ScriptedCase):
         self.assert_usage(model_requests=2, input_tokens=60, output_tokens=14)
 
     @tenant()
-    def test_provider_that_goes_on_or_stalls_after_the_sequence_is_left(self):
-        self.first.script = [refusal()]
-        for rest in [chunk({"content": "more"})] * 300, []:
-            self.first.script.append(stream(*deltas(), *rest, STALL))
-            answer = self.streamed_chat(stop=STOP)
-            self.assertEqual((text(answer), answer.choices[0].finish_reason), (KEPT, "stop"))
-            self.assertTrue(self.first.requests[-1].cancelled.wait(10))
-        self.assertGreater(self.assert_usage(model_requests=2, estimated_requests=2)["output_tokens"], 256)
-        self.assertEqual(self.calls(), {"first": 3})
+    def test_provider_that_goes_on_after_the_sequence_is_charged_in_full(self):
+        rest = [chunk({"content": "more"})] * 300
+        self.first.script = [refusal(), stream(*deltas(), *rest, chunk({}, "stop"), chunk(usage=USAGE), DONE)]
+        answer = self.streamed_chat(stop=STOP)
+        self.assertEqual((text(answer), answer.choices[0].finish_reason), (KEPT, "stop"))
+        self.assert_usage(model_requests=1, input_tokens=30, output_tokens=7)

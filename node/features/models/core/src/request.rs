@@ -329,6 +329,16 @@ impl<'a> ModelRequest<'a> {
         let withholds_stop =
             provider == Endpoint::ChatCompletions && (profile.drops_stop || offer.adaptation.removes("stop"));
         let withheld_stops = if withholds_stop { StopScanner::of_chat(&fields) } else { None };
+        if profile.drops_stop
+            && withholds_stop
+            && withheld_stops.is_none()
+            && !is_default("stop", fields.get("stop"))
+        {
+            return Err(ApiError::unsupported(
+                "stop",
+                "cannot be combined with the other parameters for this model",
+            ));
+        }
         drop(fields);
         let (members, mut translator) =
             translation.map(|translation| (translation.members, translation.translator)).unzip();

@@ -182,12 +182,6 @@ impl ResponseReader {
         matches!(self.input, Input::Complete)
     }
 
-    /// Returns whether all text was written, up to a stop sequence that the gateway has found. The response then
-    /// completes even if the provider's body fails.
-    pub fn has_stopped(&self) -> bool {
-        self.stream.has_stopped()
-    }
-
     /// Returns how much input is held back.
     pub fn buffered_bytes(&self) -> usize {
         match &self.input {
@@ -269,7 +263,8 @@ impl ResponseReader {
     }
 
     fn advance(&mut self, mut result: Result<(), ApiError>, out: &mut Vec<u8>) -> Result<(), ApiError> {
-        if result.is_err() && self.has_stopped() && !self.stream.is_complete() {
+        // After a stop sequence, the client has all of the text, and only the usage is missing.
+        if result.is_err() && self.stream.has_stopped() && !self.stream.is_complete() {
             result = self.stream.end_stopped(&self.exchange, &self.meter, out);
         }
         if self.stream.is_complete() {

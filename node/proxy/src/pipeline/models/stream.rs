@@ -131,9 +131,6 @@ impl EventStream {
             self.has_first_token = true;
             attempt.meter.count_first_token(self.answer.requested_at.elapsed());
         }
-        if attempt.reader.has_stopped() {
-            self.answer.pause_max = self.answer.pause_max.min(USAGE_PAUSE_MAX);
-        }
         if attempt.reader.is_complete() {
             self.health.answer(true);
             self.answer.pause_max = END_TIMEOUT;
@@ -201,7 +198,5 @@ impl DynBody for EventStream {}
 const BATCH_BYTES: usize = 16 << 10;
 /// A shorter pause before a disconnect is no stall.
 const STALL_MIN: Duration = Duration::from_secs(1);
-/// The longest pause after a stop sequence that the gateway has found, when only the usage is missing.
-const USAGE_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long the end of the body is awaited after the last event, so that the connection can be reused.
 const END_TIMEOUT: Duration = Duration::from_millis(250);

@@ -96,7 +96,9 @@ impl Change {
                         value.is_string().hash(hasher);
                     }
                     // Their contents change with each request.
-                    "client_metadata" | "prediction" | "safeguards" | "trace_id" => {}
+                    "client_metadata" | "prediction" | "trace_id" => {}
+                    // Anthropic refuses it without its beta.
+                    "speed" => (value.raw(), betas).hash(hasher),
                     "thinking" => (value.raw(), reasoning, inner("tool_choice", "type")).hash(hasher),
                     _ if value.as_f64().is_some() => {
                         (reasoning, key == "top_p" && has("temperature")).hash(hasher);

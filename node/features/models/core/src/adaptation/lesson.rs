@@ -65,6 +65,8 @@ impl Reach {
                 | Repair::DescribePatterns
                 | Repair::SignCalls,
             ) => Self::Target,
+            // One client's mistake in it must not switch off the check of tool calls for the others.
+            Change::Drop(member) if member.key() == "safeguards" => Self::Request,
             _ if has(ABOUT_ONE_REQUEST) => Self::Request,
             Change::LowerLimit(..PLAUSIBLE_MAXIMUM_MIN) => Self::Request,
             _ if has(ABOUT_CONVERSATION) => Self::Conversation,

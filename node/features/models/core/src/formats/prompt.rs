@@ -131,7 +131,7 @@ pub(super) struct Setting<'a> {
 /// The top level of a translated request.
 #[derive(Default)]
 pub(crate) struct Members {
-    members: Vec<(&'static str, String)>,
+    written: Vec<(&'static str, String)>,
     /// Whether a hint for sampling was lost.
     pub(crate) is_approximate: bool,
     /// The stop sequences that the format cannot express.
@@ -364,7 +364,7 @@ impl Call<'_> {
 impl Members {
     /// `value` must display as JSON.
     pub(super) fn add(&mut self, key: &'static str, value: impl Display) {
-        self.members.push((key, value.to_string()));
+        self.written.push((key, value.to_string()));
     }
 
     /// Adds how the model selects among tools, in Chat Completions or Responses. They differ only in how a tool is `named`.
@@ -398,7 +398,7 @@ impl Members {
     }
 
     pub(crate) fn as_object(&self) -> Object<'_> {
-        Object::of(self.members.iter().map(|(key, value)| (*key, value.as_str())))
+        Object::of(self.written.iter().map(|(key, value)| (*key, value.as_str())))
     }
 }
 

@@ -32,8 +32,6 @@ struct Progress {
     current: usize,
     /// How much of its text was written; `None` if it is not open.
     written_bytes: Option<usize>,
-    /// How many events of the provider have had a stop sequence, or followed one.
-    events_since_stop: usize,
 }
 
 impl Translator {
@@ -56,11 +54,6 @@ impl Translator {
     /// Returns whether the client has all of the answer, because it has ended at such a sequence.
     pub(crate) fn has_stopped(&self) -> bool {
         self.answer.has_stopped()
-    }
-
-    /// Returns whether the provider has gone on for so long since then that its usage is not worth waiting and paying for.
-    pub(crate) fn has_overrun(&self) -> bool {
-        self.progress.events_since_stop > OVERRUN_EVENTS_MAX
     }
 
     /// Returns the client's body for a whole response.
@@ -101,7 +94,6 @@ impl Translator {
             ModelFormat::Responses => responses::response::read_event(kind, event, &mut self.answer),
             ModelFormat::Messages => messages::response::read_event(kind, event, &mut self.answer),
         }
-        self.progress.events_since_stop += usize::from(self.has_stopped());
         self.check_size()?;
         if self.answer.has_begun { self.write_blocks(None, keep_alive, out) } else { Ok(()) }
     }
@@ -220,6 +212,4 @@ impl Translator {
     }
 }
 
-/// An event usually has one token.
-const OVERRUN_EVENTS_MAX: usize = 256;
 const RETAINED_BYTES_MAX: usize = 32 << 20;

@@ -18,13 +18,15 @@ impl ModelRequest<'_> {
         edits: Option<&ParameterEdits>,
         now: Duration,
     ) -> Result<ProviderRequest, ApiError> {
-        let dropped: Vec<&str> = edits.iter().flat_map(|edits| &edits.drop).map(|path| &**path).collect();
+        let mut dropped: Vec<&str> = edits.iter().flat_map(|edits| &edits.drop).map(|path| &**path).collect();
         let profile = Profile { drops_stop: dropped.contains(&"stop"), ..target.profile };
         let target = &Target { profile, ..*target };
         let sent = self.for_target(target, now);
         if sent.as_ref().is_ok_and(|sent| !sent.is_approximate) {
             return sent;
         }
+        // The gateway needs the sequences to end the text.
+        dropped.retain(|path| *path != "stop");
         let fields = if dropped.is_empty() { None } else { parse((*self.body).as_ref()) };
         let Some(fields) = fields else { return sent };
         let mut reduced = ModelRequest::parse(self.endpoint, without_paths(&fields, &dropped).finish())?;

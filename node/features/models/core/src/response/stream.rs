@@ -201,7 +201,6 @@ impl Stream {
         let written = out.len();
         let mut result =
             event.map_or(Ok(()), |(kind, event)| translator.event(kind, event, exchange.keep_alive, out));
-        self.is_complete |= translator.has_overrun();
         if self.is_complete {
             result = result.and_then(|()| translator.end(&meter.tokens(exchange.estimate.input), out));
         }

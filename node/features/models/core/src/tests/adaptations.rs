@@ -140,6 +140,13 @@ fn defaults_that_newer_models_refuse_are_never_sent() {
 }
 
 #[test]
+fn refusal_of_one_check_of_tool_calls_teaches_nothing() {
+    let refusal = (400, "safeguards: Extra inputs are not permitted");
+    let sent = after(Messages, Anthropic, r#""safeguards":[{"type":"a"}]"#, &[refusal]).unwrap();
+    assert!(value(&sent.body)["safeguards"].is_null() && sent.lessons.is_empty());
+}
+
+#[test]
 fn refused_service_tier_is_not_charged() {
     let request = ModelRequest::parse(ChatCompletions, body(r#""service_tier":"priority""#)).unwrap();
     let priced = Target { tiers: TierFactors::new(|_| "2".parse().ok()), ..target(OpenAi) };

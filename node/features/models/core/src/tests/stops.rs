@@ -84,16 +84,16 @@ fn stream_ends_at_the_sequence_and_is_charged_what_the_provider_reports() {
 }
 
 #[test]
-fn stream_that_goes_on_or_breaks_after_the_sequence_is_complete_with_an_estimate() {
+fn stream_that_breaks_after_the_sequence_is_complete_with_an_estimate() {
     let members = json!({ "stream": true, "stop": "END" });
-    let endless = response_events(&[&["one END"][..], &["more"; 1000]].concat());
-    let broken = format!("{}\n\n", endless.lines().next().unwrap());
-    for (body, output_tokens) in [(endless, 258), (broken, 2)] {
+    let long = response_events(&[&["one END"][..], &["more"; 1000]].concat());
+    let broken = format!("{}\n\n", long.lines().next().unwrap());
+    for (body, expected) in [(long, (900, false)), (broken, (2, true))] {
         let (output, tokens) = answer(ChatCompletions, Responses, &members, &body);
         let found = ["/choices/0/delta/content", "/choices/0/finish_reason"].map(|at| joined(&output, at));
         assert_eq!(found, ["one ", "stop"]);
         assert!(output.ends_with("data: [DONE]\n\n"));
-        assert_eq!(tokens.map(|tokens| (tokens.output, tokens.is_estimated)), Ok((output_tokens, true)));
+        assert_eq!(tokens.map(|tokens| (tokens.output, tokens.is_estimated)), Ok(expected));
     }
 }
 
@@ -108,6 +108,13 @@ fn only_text_is_searched_and_only_calls_before_the_sequence_pass() {
         .map(|member| joined(&output, &format!("/choices/0/delta/{member}")));
     assert_eq!(found, ["END", "END ", "a", r#"{"END":1}"#]);
     assert_eq!(joined(&output, "/choices/0/finish_reason"), "tool_calls");
+}
+
+#[test]
+fn dropped_sequences_that_nobody_would_enforce_are_refused() {
+    let request = ModelRequest::parse(ChatCompletions, body(r#""stop":["END"],"n":2"#)).unwrap();
+    let edits = ParameterEdits { drop: vec!["stop".into()], set: Vec::new() };
+    assert!(request.for_listed_target(&target(OpenAi), Some(&edits), NOW).is_err());
 }
 
 #[test]
