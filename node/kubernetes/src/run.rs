@@ -193,7 +193,7 @@ async fn dry_run(environment: &Environment) -> anyhow::Result<ExitCode> {
     let lines = withdrawals(&cluster.resources, settings, &documents);
     for line in &lines {
         // Resources must not control the terminal.
-        writeln!(io::stdout(), "{}", printable(&line))?;
+        writeln!(io::stdout(), "{}", printable(line))?;
     }
     Ok(ExitCode::from(u8::from(!lines.is_empty())))
 }

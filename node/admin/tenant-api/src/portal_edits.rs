@@ -53,7 +53,7 @@ pub(crate) async fn publish(
     while Instant::now() < deadline {
         let (edit, version) = match derive(portal_edit, state, history).await? {
             Derived::Edit { edit, version } => (edit, version),
-            Derived::Done(published) => return Ok(*published),
+            Derived::Done(done) => return Ok(*done),
         };
         let now_s = state.shared.time.now_s(&*state.world.clock);
         let call = Call::of_portal(portal_edit.tenant.clone(), edit.target.clone(), version, now_s)?;

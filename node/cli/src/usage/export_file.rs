@@ -349,6 +349,16 @@ mod tests {
     }
 
     #[test]
+    fn blank_line_of_an_editor_is_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage");
+        let text = Format::JsonLines.line(&record(1)).unwrap() + "\n";
+        fs::write(&path, &text).unwrap();
+        assert!(export(&path, &[]).is_ok());
+        assert_eq!(fs::read_to_string(&path).unwrap(), text);
+    }
+
+    #[test]
     fn second_export_to_the_same_file_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("usage.jsonl");

@@ -152,6 +152,7 @@ impl Format {
     /// or `None` for the header. The error is a column.
     pub(super) fn id(self, line: &[u8], number: u64) -> Result<Option<&str>, usize> {
         match self {
+            _ if number > 1 && line.trim_ascii().is_empty() => Ok(None),
             Self::JsonLines => serde_json::from_slice::<Identified<'_>>(line)
                 .map(|record| Some(record.id))
                 .map_err(|error| error.column()),

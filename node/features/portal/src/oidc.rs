@@ -199,7 +199,7 @@ impl Providers {
             SecretPlace::Body => in_body.insert(registration),
             SecretPlace::Header => in_body.remove(&registration),
         };
-        second
+        second.or(first)
     }
 
     async fn endpoints(&self, issuer: &Issuer) -> Result<Rc<Endpoints>, SignInError> {

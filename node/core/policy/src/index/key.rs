@@ -31,7 +31,7 @@ impl Key {
     pub(crate) fn path(prefix: &str) -> Option<Self> {
         let mut key = None;
         visit_prefix_hashes(prefix, usize::MAX, |size, hash| {
-            key = Some(Self { kind: Kind::Path, size, hash })
+            key = Some(Self { kind: Kind::Path, size, hash });
         });
         key.filter(|key| key.size > 0)
     }

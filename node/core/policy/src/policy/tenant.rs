@@ -416,13 +416,11 @@ impl Tenant {
         if self.content.is_empty() {
             return None;
         }
-        match self.gate.as_deref().and_then(|gate| gate.attested_rule(content.headers)) {
-            Some(attested) => attested.0.map(usize::from),
-            None => {
-                let mut candidates = self.content.candidates(|search| search.add_content(content));
-                candidates.find_map(|(at, rule)| rule.condition.matches(content).then_some(at))
-            }
+        if let Some(attested) = self.gate.as_deref().and_then(|gate| gate.attested_rule(content.headers)) {
+            return attested.0.map(usize::from);
         }
+        let mut candidates = self.content.candidates(|search| search.add_content(content));
+        candidates.find_map(|(at, rule)| rule.condition.matches(content).then_some(at))
     }
 
     /// Returns the name of the content rule of a request, if it has one.

@@ -69,11 +69,13 @@ impl<'a> Api<'a> {
 
     /// Returns whether a request for `path`, which has values in place of variables, can reach the operation.
     fn is_path_of(&self, path: &str, operation: &Operation) -> bool {
+        let reaches = |path: &str| {
+            let found = self.description.find(self.path_prefix, operation.method, path);
+            found.is_ok_and(|found| found.operation.index == operation.index)
+        };
+        // Results show their paths without the base.
         path.starts_with('/')
-            && self
-                .description
-                .find(self.path_prefix, operation.method, path)
-                .is_ok_and(|found| found.operation.index == operation.index)
+            && (reaches(path) || reaches(&[self.description.base_path(self.path_prefix), path].concat()))
     }
 
     /// Returns a command that calls an operation that only reads and needs no input, if there is one.

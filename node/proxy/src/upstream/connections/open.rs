@@ -89,6 +89,9 @@ pub(super) fn record_failure(backend: &Backend, error: Option<ConnectError>) -> 
     }
     backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
     match error {
+        Some(ConnectError::Untrusted(_)) if let Some(alert) = backend.alert.get() => {
+            tracing::warn!(%address, error = %alert, "backend refused the TLS handshake");
+        }
         Some(error @ ConnectError::Untrusted(_)) => {
             tracing::warn!(%address, %error, "backend presented an unexpected certificate or protocol");
         }

@@ -299,9 +299,14 @@ fn search_finds_pasted_requests_tags_and_words_of_descriptions() {
         let found = api.search(&search.split(' ').collect::<Vec<_>>())?;
         Some(found.iter().map(|operation| operation.path.as_str()).collect::<Vec<_>>())
     };
-    for search in
-        ["GET /v1/orders", "/v1/orders/17", "GET https://api.example/v1/orders/17?a=b", "tracking", "Parcel"]
-    {
+    for search in [
+        "GET /v1/orders",
+        "/v1/orders/17",
+        "/orders/17",
+        "GET https://api.example/v1/orders/17?a=b",
+        "tracking",
+        "Parcel",
+    ] {
         assert_eq!(paths(search), Some(vec!["/orders/{id}"]), "{search}");
     }
     assert_eq!(paths("list"), Some(vec!["/o'rders", "/orders/{id}"]));
