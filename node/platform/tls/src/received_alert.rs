@@ -54,7 +54,8 @@ impl<S: ByteStream> Watched<S> {
     /// Looks for the alert after a failed write, because nothing may be read any more.
     fn written<T>(&mut self, cx: &mut Context<'_>, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if matches!(result, Poll::Ready(Err(_))) && self.alert.is_some() {
-            let _ = Pin::new(self).poll_read(cx, &mut ReadBuf::new(&mut []));
+            // The runtime may not have noticed yet that the broken socket is readable. The write then fails again.
+            let _ = std::task::ready!(Pin::new(self).poll_read(cx, &mut ReadBuf::new(&mut [])));
         }
         result
     }
