@@ -4,8 +4,9 @@ use graticule_node_http::headers::{Headers, dashed, forwarded_proto_is_tls};
 use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::{HeaderName, HeaderValue, Method};
+use smallvec::SmallVec;
 
-use crate::index::{Key, Kind};
+use crate::index::{Key, Kind, Search};
 use crate::regex::Regex;
 
 /// The properties of a request that content rules match.
@@ -158,6 +159,40 @@ fn has_host_labels(headers: &Headers, labels: u8) -> bool {
     let name = host.split(|byte| *byte == b':').next().unwrap_or_default();
     name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count() == usize::from(labels)
 }
+
+impl Search<'_> {
+    /// Adds the keys of a request's path, headers, query and cookies. Each is read at most once.
+    pub(crate) fn add_content(&mut self, content: &Content<'_>) {
+        self.add_path(content.path);
+        if self.needs(Kind::Header) {
+            for (name, value) in content.headers.iter() {
+                self.add_named(Kind::Header, name, value.trim_ascii());
+            }
+        }
+        if self.needs(Kind::Query) {
+            for pair in parameters(content.query) {
+                let [name, value] = <[&str; 2]>::from(pair).map(|part| decoded(part).collect::<Decoded>());
+                self.add_named(Kind::Query, &name, &value);
+            }
+        }
+        if self.needs(Kind::Cookie) {
+            for (name, value) in content.headers.cookie_pairs().filter_map(split_cookie) {
+                self.add_named(Kind::Cookie, name, value);
+            }
+        }
+    }
+}
+
+/// Returns the name and the value, without quotes, as conditions compare them: with any spaces around the `=`.
+fn split_cookie(pair: &[u8]) -> Option<(&[u8], &[u8])> {
+    let pair = pair.trim_ascii();
+    let (name, rest) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+    match &rest[1..] {
+        [b'"', value @ .., b'"'] | value => Some((name, value)),
+    }
+}
+
+type Decoded = SmallVec<[u8; 64]>;
 
 impl ValueMatch {
     fn exact(&self) -> Option<&str> {

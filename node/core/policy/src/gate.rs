@@ -45,8 +45,7 @@ pub use forwarding::{
     remove_reserved_headers,
 };
 pub use held_credential::{HeldCredential, Secrets};
-pub use idempotency_key::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
-pub(crate) use idempotency_key::{pool_replaces_key, rule_replaces_key};
+pub use idempotency_key::passes_on_idempotency_key;
 pub use model_access::{AttestedModels, ModelAccess};
 pub use own_response::own_response;
 pub use pinned_caller::pinned_caller;
@@ -66,6 +65,8 @@ pub use crate::rules::make_private;
 pub use crate::rules::rewrite::rewritten_target;
 pub use crate::rules::rewrite_responses::rewrite_response;
 pub use crate::rules::shared::{OwnResponse, RequestUrl};
+
+pub use crate::rules::shared::IDEMPOTENCY_KEY;
 
 /// The request to an external authorizer, and what is taken from its response.
 pub mod ask {

@@ -12,7 +12,8 @@ mod key;
 mod table;
 
 pub(crate) use key::{Key, Kind};
-use table::{Positions, Search, Table};
+pub(crate) use table::Search;
+use table::{Positions, Table};
 
 /// An immutable list with its index. Clones share both, and an empty list allocates nothing.
 #[derive(Clone)]
@@ -123,6 +124,9 @@ impl<'l, T> Iterator for Candidates<'l, T> {
         Some((at, self.items.get(at)?))
     }
 }
+
+/// Content rules compare only one spelling of a path, so more of them are tested in the time of a search.
+pub(crate) const UNINDEXED_RULES_MAX: usize = 16;
 
 #[cfg(test)]
 pub(crate) mod tests;

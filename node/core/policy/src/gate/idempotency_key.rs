@@ -1,26 +1,13 @@
 //! Whether backends receive the `Idempotency-Key` of a client unchanged.
 
-use crate::policy::{Gate, Pool, Tenant};
-use crate::rules::GateRule;
-use crate::rules::shared::has_name;
-
-/// The header by which backends recognise a repeated request.
-pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+use crate::policy::{Gate, Tenant};
+use crate::rules::shared::{IDEMPOTENCY_KEY, has_name};
 
 /// Returns whether every backend that a request for the normalized `path` can reach gets the client's key.
 pub fn passes_on_idempotency_key(tenant: &Tenant, path: &str) -> bool {
-    !tenant.pools.iter().any(|(_, pool)| pool_replaces_key(pool))
+    !tenant.pools.iter().any(|(_, pool)| pool.replaces_idempotency_key())
         && tenant.named.summary().is_none_or(|named| !named.replaces_idempotency_key)
         && tenant.gate.as_deref().is_none_or(|gate| gate_passes_on_key(gate, path))
-}
-
-pub(crate) fn pool_replaces_key(pool: &Pool) -> bool {
-    let secrets = pool.headers.iter().flat_map(|headers| &headers.secrets);
-    has_name(secrets.map(|(name, _)| &**name), IDEMPOTENCY_KEY)
-}
-
-pub(crate) fn rule_replaces_key(rule: &GateRule) -> bool {
-    has_name(rule.tables.controlled_request_headers(), IDEMPOTENCY_KEY)
 }
 
 fn gate_passes_on_key(gate: &Gate, path: &str) -> bool {
@@ -29,7 +16,7 @@ fn gate_passes_on_key(gate: &Gate, path: &str) -> bool {
     let api_keys = gate.consumers.key_headers().map(|place| &*place.name);
     // The rule of a request can depend on more than its path, so all that cover the path count.
     let is_replaced_by_rule = gate.rules.summary().is_some_and(|rules| rules.replaces_idempotency_key)
-        && gate.rules.iter().any(|rule| rule_replaces_key(rule) && rule.condition.covers_path(path));
+        && gate.rules.iter().any(|rule| rule.replaces_idempotency_key() && rule.condition.covers_path(path));
     let changed = route.controlled_request_headers().chain(reserved).chain(api_keys);
     // The providers of models are not the tenant's backends, and get no key.
     route.model.is_none() && !is_replaced_by_rule && !has_name(changed, IDEMPOTENCY_KEY)

@@ -6,7 +6,6 @@ use smallvec::SmallVec;
 use strum::EnumCount;
 
 use super::{Key, Kind};
-use crate::condition::{Content, decoded, parameters};
 use crate::prefix_match::visit_prefix_hashes;
 
 pub(super) type Positions = SmallVec<[u32; 8]>;
@@ -62,27 +61,6 @@ impl Table {
 }
 
 impl Search<'_> {
-    /// Adds the keys of a request's path, headers, query and cookies. Each is read at most once.
-    pub(crate) fn add_content(&mut self, content: &Content<'_>) {
-        self.add_path(content.path);
-        if self.sizes(Kind::Header) != 0 {
-            for (name, value) in content.headers.iter() {
-                self.add_named(Kind::Header, name, value.trim_ascii());
-            }
-        }
-        if self.sizes(Kind::Query) != 0 {
-            for pair in parameters(content.query) {
-                let [name, value] = <[&str; 2]>::from(pair).map(|part| decoded(part).collect::<Decoded>());
-                self.add_named(Kind::Query, &name, &value);
-            }
-        }
-        if self.sizes(Kind::Cookie) != 0 {
-            for (name, value) in content.headers.cookie_pairs().filter_map(split_cookie) {
-                self.add_named(Kind::Cookie, name, value);
-            }
-        }
-    }
-
     /// Adds the prefixes of a normalized path.
     pub(crate) fn add_path(&mut self, path: &str) {
         let depths = self.sizes(Kind::Path);
@@ -97,6 +75,11 @@ impl Search<'_> {
         if self.sizes(kind) & size_bit(name.len()) != 0 {
             self.add(Key::named(kind, name, value).hash);
         }
+    }
+
+    /// Returns whether any item is filed under a key of this kind.
+    pub(crate) fn needs(&self, kind: Kind) -> bool {
+        self.sizes(kind) != 0
     }
 
     fn add(&mut self, hash: u64) {
@@ -114,17 +97,6 @@ impl Search<'_> {
         self.table.sizes[kind as usize]
     }
 }
-
-/// Returns the name and the value, without quotes, as conditions compare them: with any spaces around the `=`.
-fn split_cookie(pair: &[u8]) -> Option<(&[u8], &[u8])> {
-    let pair = pair.trim_ascii();
-    let (name, rest) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-    match &rest[1..] {
-        [b'"', value @ .., b'"'] | value => Some((name, value)),
-    }
-}
-
-type Decoded = SmallVec<[u8; 64]>;
 
 fn size_bit(size: usize) -> u64 {
     1 << (size % 64)

@@ -7,7 +7,7 @@ use http::{HeaderName, StatusCode};
 
 use super::PoolIndex;
 use crate::condition::ContentCondition;
-use crate::index::{Indexed, Key, Keyed};
+use crate::index::{Indexed, Key, Keyed, UNINDEXED_RULES_MAX};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentRule {
@@ -31,8 +31,7 @@ pub struct ContentSummary {
 impl Keyed for ContentRule {
     type Summary = ContentSummary;
 
-    /// Rules compare only one spelling of a path, which is quick.
-    const UNINDEXED_MAX: usize = 16;
+    const UNINDEXED_MAX: usize = UNINDEXED_RULES_MAX;
 
     fn keys(&self) -> Vec<Key> {
         let of_regex =

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{HeaderCase, Pool, PoolIndex, PoolName};
-use crate::gate::pool_replaces_key;
 use crate::index::{Indexed, Key, Keyed, Kind};
+use crate::rules::shared::{IDEMPOTENCY_KEY, has_name};
 
 /// The pools with one name.
 #[derive(Debug, Clone)]
@@ -45,8 +45,15 @@ impl Keyed for NamedPools {
                 .map(|(at, _)| *at)
                 .collect(),
             preserves_header_case: pools().any(|(_, pool)| pool.header_case == HeaderCase::Preserve),
-            replaces_idempotency_key: pools().any(|(_, pool)| pool_replaces_key(pool)),
+            replaces_idempotency_key: pools().any(|(_, pool)| pool.replaces_idempotency_key()),
         }
+    }
+}
+
+impl Pool {
+    pub(crate) fn replaces_idempotency_key(&self) -> bool {
+        let secrets = self.headers.iter().flat_map(|headers| &headers.secrets);
+        has_name(secrets.map(|(name, _)| &**name), IDEMPOTENCY_KEY)
     }
 }
 

@@ -8,13 +8,12 @@ use http::Method;
 
 use super::explanation::{APPLIES, Explanation, Phase};
 use super::labels::RuleLabels;
+use super::shared::{IDEMPOTENCY_KEY, has_name};
 use super::url_rewrite::UrlRewrite;
 use super::{AccessRule, Ask, Consumers, Gate, GateRoute, MatchedRoutes, POLICIES, RequestLimits, Respond};
 use crate::condition::{Content, ContentCondition};
 use crate::digest::Digest;
-use crate::gate::rule_replaces_key;
-use crate::index::{Candidates, Indexed, Key, Keyed};
-use crate::policy::ContentRule;
+use crate::index::{Candidates, Indexed, Key, Keyed, UNINDEXED_RULES_MAX};
 use crate::prefix_match::{PrefixMatch, matches_loosely};
 use crate::regex::Regex;
 
@@ -43,6 +42,10 @@ pub struct RuleIndex(u16);
 pub(crate) struct AttestedRule(pub(crate) Option<u16>);
 
 impl GateRule {
+    pub(crate) fn replaces_idempotency_key(&self) -> bool {
+        has_name(self.tables.controlled_request_headers(), IDEMPOTENCY_KEY)
+    }
+
     /// Returns whether it keeps clients out.
     pub fn restricts(&self) -> bool {
         let GateRoute { access, networks, ask, waf, .. } = &self.tables;
@@ -81,7 +84,7 @@ pub struct RuleSummary {
 impl Keyed for GateRule {
     type Summary = RuleSummary;
 
-    const UNINDEXED_MAX: usize = ContentRule::UNINDEXED_MAX;
+    const UNINDEXED_MAX: usize = UNINDEXED_RULES_MAX;
 
     fn keys(&self) -> Vec<Key> {
         let [exact, caseless] = [&self.condition.path_regex, &self.caseless_regex]
@@ -94,7 +97,7 @@ impl Keyed for GateRule {
     fn summarize(all: &[Self]) -> RuleSummary {
         RuleSummary {
             has_path_regex: all.iter().any(|rule| rule.condition.path_regex.is_some()),
-            replaces_idempotency_key: all.iter().any(rule_replaces_key),
+            replaces_idempotency_key: all.iter().any(GateRule::replaces_idempotency_key),
         }
     }
 }

@@ -30,3 +30,6 @@ pub(crate) use own_response::{
 pub(crate) use prefix::replace_prefix;
 pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_feed, is_file};
 pub use whereabouts::Whereabouts;
+
+/// The header by which backends recognise a repeated request.
+pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
