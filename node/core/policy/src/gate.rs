@@ -14,6 +14,7 @@ mod credential_cache;
 mod field_client;
 mod fingerprint;
 mod forwarding;
+mod generated_key;
 mod held_credential;
 mod idempotency_key;
 pub mod issuer;
@@ -44,13 +45,14 @@ pub use forwarding::{
     CONSUMER, SUBJECT, add_identity, prepare_for_backend, prepare_with_rule, remove_api_keys,
     remove_reserved_headers,
 };
+pub use generated_key::generated_key;
 pub use held_credential::{HeldCredential, Secrets};
 pub use idempotency_key::passes_on_idempotency_key;
 pub use model_access::{AttestedModels, ModelAccess};
 pub use own_response::own_response;
 pub use pinned_caller::pinned_caller;
 pub use portal_origin::{is_portal_preflight, origin_host, permit_portal};
-pub use presented::{generated_key, verified_token_field};
+pub use presented::verified_token_field;
 pub use response::{finish_response, restore_host};
 pub use screening::{Answer, ScreenedRequest, is_preflight, screen, screen_portal, screen_unattested};
 pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token, verify_token_within};

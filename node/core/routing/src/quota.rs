@@ -10,8 +10,6 @@ use std::sync::Arc;
 use graticule_node_base::calendar::Schedule;
 use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Policy, Tenant, TenantIndex};
 
-use crate::budget::BudgetRequest;
-
 mod tally;
 
 pub use tally::{CountName, Hold, Outlook, Shortage, Tally, Wish};
@@ -75,16 +73,15 @@ impl Quotas {
         all.iter().filter_map(|tallies| Some((tenant.budgets.get(tallies.budget)?, tallies)))
     }
 
-    /// Like [`of`](Self::of), for the quotas that may count a request.
+    /// Like [`of`](Self::of), for the quotas among the `candidates`, which come with their positions in the tenant's budgets.
     #[inline]
-    pub fn for_request<'q>(
+    pub fn among<'q>(
         &'q self,
         index: TenantIndex,
-        tenant: &'q Tenant,
-        request: &BudgetRequest<'_>,
-    ) -> impl Iterator<Item = (&'q Budget, &'q QuotaTallies)> + Clone + use<'q> {
+        candidates: impl Iterator<Item = (usize, &'q Budget)> + Clone,
+    ) -> impl Iterator<Item = (&'q Budget, &'q QuotaTallies)> + Clone {
         let all = self.by_tenant.get(index.0 as usize).map_or(&[][..], |tallies| tallies);
-        request.candidates(tenant).filter_map(move |(at, budget)| {
+        candidates.filter_map(move |(at, budget)| {
             Some((budget, &all[all.binary_search_by_key(&at, |tallies| tallies.budget).ok()?]))
         })
     }

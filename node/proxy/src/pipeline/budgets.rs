@@ -133,7 +133,7 @@ impl EdgeBudgets {
             quotas: snapshot
                 .budgets
                 .quotas
-                .for_request(index, tenant, &request)
+                .among(index, request.candidates(tenant))
                 .filter(|(budget, _)| !budget.is_for_models()),
             request: &request,
             control: &gateway.shared.quotas,

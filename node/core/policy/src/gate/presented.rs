@@ -2,10 +2,7 @@
 
 use graticule_node_http::headers::Headers;
 
-use super::attestation::Attestation;
-use crate::policy::{
-    ApiKeyDigest, Consumer, CredentialPlace, FieldKind, Gate, PlaceKind, Repeated, WafField,
-};
+use crate::policy::{Consumer, CredentialPlace, FieldKind, Gate, PlaceKind, Repeated, WafField};
 
 /// Something that is sent as a credential.
 #[derive(Debug, Clone, Copy)]
@@ -85,14 +82,6 @@ pub fn verified_token_field(gate: &Gate, consumer: &Consumer, headers: &Headers)
         Origin::ApiKey | Origin::Named(_) => return None,
     };
     WafField::new(kind, name).ok()
-}
-
-/// Returns the fingerprint of the generated API key that a request presents, valid or not. Other values have none,
-/// because they can be passwords, which a hash does not hide.
-pub fn generated_key(gate: &Gate, headers: &Headers) -> Option<u64> {
-    let values = presented(gate.consumers.places(), true, headers).filter_map(|one| one.value.ok());
-    let key = values.chain(Attestation::enclosed_keys(headers)).find(|value| value.starts_with(b"gk_"))?;
-    Some(ApiKeyDigest::of(key).fingerprint())
 }
 
 #[inline]

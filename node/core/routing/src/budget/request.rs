@@ -57,7 +57,7 @@ impl<'a> BudgetRequest<'a> {
 
     /// Returns the budgets of `tenant` that may count it, with their positions, in order.
     #[inline]
-    pub(crate) fn candidates<'t>(
+    pub fn candidates<'t>(
         &self,
         tenant: &'t Tenant,
     ) -> impl Iterator<Item = (usize, &'t Budget)> + Clone + use<'t> {

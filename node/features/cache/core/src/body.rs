@@ -8,7 +8,10 @@ use graticule_node_policy::policy::Encoding;
 
 use crate::arena::Memory;
 use crate::block::Block;
-use crate::encoded::Encoded;
+
+mod encoded;
+
+pub use encoded::{Effort, Encoded};
 
 /// A body that moves to the arena chunk by chunk, because its length may be unknown.
 #[derive(Debug, Default)]

@@ -126,7 +126,7 @@ impl TokenAccount {
             quotas: snapshot
                 .budgets
                 .quotas
-                .for_request(index, tenant, request)
+                .among(index, request.candidates(tenant))
                 .filter(|(budget, _)| budget.is_for_models()),
             request,
             control: &gateway.shared.quotas,

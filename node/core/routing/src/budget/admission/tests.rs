@@ -179,7 +179,8 @@ fn request_finds_its_limiters_and_quotas_among_many_in_their_order() {
             assert!(limiters.iter().map(|it| &it.key).eq(all.map(|it| &it.key)), "{target}");
             let counts = |(budget, _): &(&Budget, _)| request.is_counted_by(budget);
             let all = budgets.quotas.of(index, tenant).filter(counts);
-            let quotas: Vec<_> = budgets.quotas.for_request(index, tenant, request).filter(counts).collect();
+            let quotas: Vec<_> =
+                budgets.quotas.among(index, request.candidates(tenant)).filter(counts).collect();
             assert!(
                 quotas.iter().map(|(_, it)| &it.common.name).eq(all.map(|(_, it)| &it.common.name)),
                 "{target}"

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use arc_swap::ArcSwapOption;
 
-use crate::body::Body;
+use super::Body;
 
 /// A stored body in one encoding.
 #[derive(Debug, Default)]
