@@ -74,11 +74,12 @@ impl Checks {
     /// The checks in progress, each of which has a connection. One tenant alone gets 384.
     pub const IN_FLIGHT: ShareLimits = ShareLimits { permits: 1_024, reserved: 256 };
 
-    /// Maximum number of checks that start per second, in the long run.
-    pub const CHECKS_PER_SECOND_MAX: u32 = 1_000;
+    /// Maximum number of checks that start per second, in the long run. One with TLS counts as five, because its handshake
+    /// takes that much longer on the control runtime.
+    pub const CHECKS_PER_SECOND_MAX: u32 = 5_000;
 
     /// Maximum number of checks that start at once after a pause.
-    pub const CHECKS_BURST_MAX: u32 = 20;
+    pub const CHECKS_BURST_MAX: u32 = 100;
 
     /// Replaces the plan. Targets in both plans keep their health and schedule. If only intervals or
     /// thresholds of a check have changed, the new target inherits the health of the old one. All others
@@ -123,8 +124,9 @@ impl Checks {
             return None;
         }
         let (lane, position) = self.turns.pop(now)?;
-        self.paced = self.paced.max(now) + Self::PACE;
         let target = &self.plan.targets()[position];
+        self.paced =
+            self.paced.max(now) + if target.check.tls.is_some() { 5 * Self::PACE } else { Self::PACE };
         self.running.insert(Arc::clone(target), lane);
         self.healths[position].handle_start(&target.check, now);
         Some(Arc::clone(target))

@@ -129,17 +129,29 @@ fn health_is_kept_if_only_interval_of_check_changes() {
 }
 
 #[test]
+fn five_thousand_targets_keep_an_interval_of_two_seconds() {
+    let mut checks = many_checks(20, Duration::from_secs(2));
+    run(&mut checks, START + Duration::from_secs(2), |_| Ok(()));
+    assert_eq!(run(&mut checks, START + Duration::from_secs(6), |_| Ok(())).len(), 2 * 20 * 256);
+}
+
+/// Returns the checks of 256 targets for each tenant.
+fn many_checks(tenants: u8, interval: Duration) -> Checks {
+    let check = |tenant| HealthCheck { interval, ..check(&format!("/{tenant}")) };
+    adopted((0..tenants).map(|tenant| Some(pool(&ALL, Some(check(tenant))))).collect())
+}
+
+#[test]
 fn ten_thousand_targets_are_all_checked_within_rate_limit() {
-    let pools = (0..40).map(|tenant| Some(pool(&ALL, Some(check(&format!("/{tenant}")))))).collect();
-    let mut checks = adopted(pools);
-    let started = run(&mut checks, START + Duration::from_secs(30), |_| Ok(()));
+    let mut checks = many_checks(40, Duration::from_secs(1));
+    let started = run(&mut checks, START + Duration::from_secs(6), |_| Ok(()));
 
     let window = Duration::from_secs(1);
     for (at, (moment, _)) in started.iter().enumerate() {
-        let within = started[at..].iter().take_while(|(later, _)| later.since(*moment) < window).count();
+        let within = started[at..].partition_point(|(later, _)| later.since(*moment) < window);
         assert!(within <= (Checks::CHECKS_PER_SECOND_MAX + Checks::CHECKS_BURST_MAX) as usize);
     }
-    // 10,240 targets every 5 s would be 2,048 a second: each is checked every 10.24 s instead.
+    // 10,240 targets every second are too many: each is checked every 2.05 s instead.
     let mut counts: BTreeMap<SocketAddr, usize> = BTreeMap::new();
     for (_, address) in &started {
         *counts.entry(*address).or_default() += 1;
@@ -157,7 +169,7 @@ fn large_pool(tenant: u8) -> Pool {
 #[test]
 fn tenant_keeps_its_interval_beside_checks_that_hang_or_exceed_the_rate() {
     for others_hang in [true, false] {
-        let mut pools: Vec<_> = (0..5).map(large_pool).map(Some).collect();
+        let mut pools: Vec<_> = (0..8).map(large_pool).map(Some).collect();
         pools.push(Some(pool(&[1], Some(check("/")))));
         let mut checks = adopted(pools);
         let mut own_checks = 0;
