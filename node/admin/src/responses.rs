@@ -189,11 +189,13 @@ fn blocked_workers(state: &AdminState, tunnel: &mesh::TunnelStatus) -> Option<(V
     let address = MeshAddress { base: tunnel.address, workers: workers(peer) };
     let open = state.shared.paths.dialled_ports(peer);
     let own_workers = workers(&state.peers.node);
-    let without_tunnel = own_workers.saturating_sub(open.len() as u16);
+    let lanes = own_workers.max(address.workers).max(1);
+    // A worker with several lanes counts only if that many are missing.
+    let without_tunnel = lanes.saturating_sub(open.len() as u16) * own_workers / lanes;
     // The ports of a dial-only peer are those that its NAT has chosen.
-    let usual = (0..own_workers)
+    let usual = (0..lanes)
         .filter(|_| !tunnel.is_dial_only)
-        .filter_map(|worker| mesh::worker_address(&state.peers.node, worker, address));
+        .filter_map(|lane| mesh::worker_address(&state.peers.node, lane, address));
     let ports: BTreeSet<_> =
         usual.map(|address| address.port()).filter(|port| !open.contains(port)).collect();
     (!ports.is_empty() || without_tunnel > 0).then(|| (ports.into_iter().collect(), without_tunnel))

@@ -198,7 +198,7 @@ impl Fleet {
 
 /// Creates a tunnel from the edge to each peer. All of them use the pair's connection.
 fn keep(edge: &TestNode, peers: &[PeerTarget], pair: &Pair) {
-    edge.gateway.tunnels.retarget(peers, |tunnel| {
+    edge.gateway.tunnels.retarget(peers, 0, 1, |tunnel, _| {
         tunnel.set_connection(Some(pair.edge.connection.clone()));
         task::spawn("kept", std::future::pending())
     });

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::time_limit::SpareTimers;
 
-/// One worker's tunnel to one peer.
+/// A tunnel of one worker to one worker of a peer.
 #[derive(Debug)]
 pub struct Tunnel {
     /// The peer at the other end.
@@ -131,6 +131,11 @@ impl Tunnel {
     pub(super) fn enter_connection(&self) -> Option<Rc<()>> {
         (Rc::strong_count(&self.connections) <= CONNECTION_STREAMS_MAX as usize)
             .then(|| Rc::clone(&self.connections))
+    }
+
+    /// Returns the number of requests and forwarded connections.
+    fn streams(&self) -> u32 {
+        self.in_flight() + Rc::strong_count(&self.connections) as u32 - 1
     }
 
     pub(super) fn backlog(&self) -> &Backlog {
@@ -297,10 +302,10 @@ impl Drop for TunnelGuard {
 /// A tunnel, and the task that maintains it.
 type MaintainedTunnel = (Rc<Tunnel>, Task);
 
-/// All tunnels of one worker, by [`PeerId`].
+/// All tunnels of one worker, by [`PeerId`]. It has one for each of its [lanes](mesh::lanes) to a peer.
 #[derive(Debug)]
 pub struct Tunnels {
-    by_peer: RefCell<Vec<Option<MaintainedTunnel>>>,
+    by_peer: RefCell<Vec<Vec<MaintainedTunnel>>>,
     /// When this worker first needed a tunnel to a node of its own region.
     neighbours_needed_at: OnceCell<Instant>,
     backlog: Backlog,
@@ -312,9 +317,13 @@ impl Tunnels {
         Self { by_peer: RefCell::default(), neighbours_needed_at: OnceCell::new(), backlog }
     }
 
-    /// Returns the tunnel to a peer, connected or not.
+    /// Returns the tunnel for the next request to a peer. It is connected if any is.
+    ///
+    /// A few requests all take the first one, where they share packets and a congestion window that is already open.
     pub fn get(&self, peer: PeerId) -> Option<Rc<Tunnel>> {
-        self.by_peer.borrow().get(peer.0 as usize)?.as_ref().map(|(tunnel, _)| Rc::clone(tunnel))
+        let by_peer = self.by_peer.borrow();
+        let tunnels = by_peer.get(peer.0 as usize)?.iter().map(|(tunnel, _)| tunnel);
+        tunnels.min_by_key(|tunnel| (!tunnel.is_connected(), tunnel.streams() / STREAMS_PER_STEP)).cloned()
     }
 
     /// Asks for tunnels to the nodes of this region, which most nodes never need. Returns the time of the first call.
@@ -336,29 +345,43 @@ impl Tunnels {
     /// Returns the number of requests in flight to a peer.
     pub fn in_flight(&self, peer: PeerId) -> u32 {
         let tunnels = self.by_peer.borrow();
-        tunnels.get(peer.0 as usize).and_then(Option::as_ref).map_or(0, |(tunnel, _)| tunnel.in_flight())
+        tunnels.get(peer.0 as usize).into_iter().flatten().map(|(tunnel, _)| tunnel.in_flight()).sum()
     }
 
-    /// Keeps exactly the tunnels to `targets`. `keep` starts the task that maintains a new tunnel.
-    pub fn retarget(&self, targets: &[PeerTarget], keep: impl Fn(Rc<Tunnel>) -> Task) {
+    /// Keeps exactly the tunnels to `targets`, for worker number `worker` of `workers`. `keep` starts the task that maintains
+    /// the new tunnel of a lane.
+    pub fn retarget(
+        &self,
+        targets: &[PeerTarget],
+        worker: u16,
+        workers: u16,
+        keep: impl Fn(Rc<Tunnel>, u16) -> Task,
+    ) {
         let mut by_peer = self.by_peer.borrow_mut();
         let size = targets.iter().map(|target| target.id.0 as usize + 1).max().unwrap_or(0);
-        let mut next: Vec<_> = (0..size).map(|_| None).collect();
+        let mut next: Vec<_> = (0..size).map(|_| Vec::new()).collect();
         for target in targets {
             let at = target.id.0 as usize;
-            let old = by_peer.get_mut(at).and_then(Option::take).filter(|(old, _)| old.target == *target);
-            next[at] = Some(old.unwrap_or_else(|| {
+            let old = by_peer.get_mut(at).map_or_default(std::mem::take);
+            let start = |lane| {
                 let tunnel = Rc::new(Tunnel::new(target.clone(), self.backlog.clone()));
-                (Rc::clone(&tunnel), keep(tunnel))
-            }));
+                (Rc::clone(&tunnel), keep(tunnel, lane))
+            };
+            let is_unchanged = old.first().is_some_and(|(old, _)| old.target == *target);
+            next[at] = if is_unchanged {
+                old
+            } else {
+                mesh::lanes(worker, workers, target.workers).map(start).collect()
+            };
         }
         *by_peer = next;
     }
 
     /// Updates which peers are suspect, and which are reachable.
     pub fn refresh(&self, snapshot: &Snapshot) {
+        let by_peer = self.by_peer.borrow();
         for peer in snapshot.mesh.regions.iter().flat_map(|region| &region.peers) {
-            if let Some(tunnel) = self.get(peer.id) {
+            for (tunnel, _) in by_peer.get(peer.id.0 as usize).into_iter().flatten() {
                 tunnel.set_state(peer);
             }
         }
@@ -367,14 +390,15 @@ impl Tunnels {
     /// Reports the use of peers that get no new requests, but have long responses or connections.
     pub fn report_open_streams(&self, reports: &PeerReports) {
         for (tunnel, _) in self.by_peer.borrow().iter().flatten() {
-            let has_streams = tunnel.in_flight() > 0 || Rc::strong_count(&tunnel.connections) > 1;
-            if has_streams && tunnel.unused_for.get() >= STREAM_REPORT_INTERVAL {
+            if tunnel.streams() > 0 && tunnel.unused_for.get() >= STREAM_REPORT_INTERVAL {
                 tunnel.report_use(reports);
             }
         }
     }
 }
 
+/// How many streams a tunnel gets before the next one to the same peer has its turn.
+const STREAMS_PER_STEP: u32 = 4;
 const NEIGHBOUR_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const NEIGHBOUR_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How often a request reports that its region is used.

@@ -140,6 +140,7 @@ fn setup(
         identity: resources.identity.clone(),
         listeners,
         mesh: worker_address(config.mesh.listen, index)?,
+        workers: workers(config) as u16,
         congestion: Congestion::new(config.mesh.congestion_control, &resources.world),
         limits: limits(config),
         settings: GatewaySettings { certificates: resources.certificates.clone(), ..settings(config, index) },

@@ -1,4 +1,4 @@
-//! The QUIC endpoint of a worker, which accepts tunnels from peers and maintains one to each of them.
+//! The QUIC endpoint of a worker, which accepts tunnels from peers and maintains its own to each of them.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -55,30 +55,31 @@ impl WorkerEndpoint {
         tunnel::accept(endpoint, Some(requests), move |peer| self.admit(peer), serve).await;
     }
 
-    /// Maintains a tunnel to each target.
-    pub(super) async fn retarget(self: Rc<Self>, tunnels: Rc<Tunnels>) {
+    /// Maintains this worker's tunnels to each target. The node has this many `workers`.
+    pub(super) async fn retarget(self: Rc<Self>, tunnels: Rc<Tunnels>, workers: u16) {
         let mut targets = self.shared.peers.targets();
         loop {
             let current = Arc::clone(&targets.borrow_and_update());
-            tunnels.retarget(&current, |tunnel| task::spawn("tunnel", Rc::clone(&self).keep(tunnel)));
+            let keep = |tunnel, lane| task::spawn("tunnel", Rc::clone(&self).keep(tunnel, lane));
+            tunnels.retarget(&current, self.index as u16, workers, keep);
             if targets.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Maintains the tunnel to one peer: dials it, with exponential backoff after failures, until the
+    /// Maintains the tunnel of one lane: dials it, with exponential backoff after failures, until the
     /// task is dropped. If the peer answers probes but not this worker, other ports are tried.
-    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
+    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>, lane: u16) {
         let mut backoff = DialBackoff::default();
         let mut random = self.world.random.generator();
-        let mut ports = PortChoice::default();
+        let mut ports = PortChoice::of(lane);
         loop {
             if let Some(lifetime) = self.connect_until_closed(&tunnel, &mut ports).await {
                 backoff.ended(lifetime);
             }
             if !tunnel.is_peer_responsive() {
-                ports = PortChoice::default();
+                ports = ports.usual();
             }
             let _ = timeout(backoff.next(random.next_u32()), tunnel.reachable_again()).await;
         }
@@ -112,8 +113,8 @@ impl WorkerEndpoint {
                 biased;
                 reason = tunnel::until_closed(&connection, &peer, |peer| self.admit(peer)) => break reason,
                 successor = renewal.successor(&peer, || self.dial(tunnel, used)) => Some(successor),
-                successor = self.at_usual_ports(tunnel), if !used.is_usual() => {
-                    *ports = PortChoice::default();
+                successor = self.at_usual_ports(tunnel, used), if !used.is_usual() => {
+                    *ports = used.usual();
                     Some(successor)
                 }
                 successor = self.after_larger_mtu(tunnel, used) => Some(successor),
@@ -141,11 +142,11 @@ impl WorkerEndpoint {
     }
 
     /// Returns a connection between the usual ports, once they work again. They spread the load evenly.
-    async fn at_usual_ports(&self, tunnel: &Tunnel) -> (Connection, PeerIdentity) {
+    async fn at_usual_ports(&self, tunnel: &Tunnel, ports: PortChoice) -> (Connection, PeerIdentity) {
         loop {
             sleep(RETURN_INTERVAL).await;
             // Boxed, because it is large and rarely needed.
-            if let Ok(dialled) = Box::pin(self.dial(tunnel, PortChoice::default())).await {
+            if let Ok(dialled) = Box::pin(self.dial(tunnel, ports.usual())).await {
                 return dialled;
             }
         }
@@ -209,12 +210,10 @@ impl WorkerEndpoint {
             .routes()
             .neighbour(NodeId::of(&target.node))
             .is_some_and(|peer| peer.is_dial_only);
-        let ports = if is_dial_only { PortChoice::default() } else { ports };
+        let ports = if is_dial_only { ports.usual() } else { ports };
         let mesh = MeshAddress { base: target.base, workers: target.workers };
         let dial = Dial {
-            address: ports
-                .address(&self.shared.snapshot().here.node, self.index as u16, mesh)
-                .unwrap_or(target.base),
+            address: ports.address(&self.shared.snapshot().here.node, mesh).unwrap_or(target.base),
             expect: ExpectedPeer::node(target.node.clone(), target.region.clone()),
             expected_rtt: target.expected_rtt,
             carries: TunnelPurpose::Requests {

@@ -1,4 +1,4 @@
-//! Selects the worker of a peer that each worker dials.
+//! Selects the workers of a peer that each worker dials.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,43 +7,61 @@ use graticule_gossip_core::{Announcement, MeshAddress, NodeName};
 
 use super::rendezvous::rank;
 
-/// Returns the address at which worker number `worker` of the node `own` dials `peer`: its port is base
-/// + 1 + ((hash(own) + worker) mod the peer's workers).
+/// Returns the lanes of worker number `worker`, of which its node has `own_workers`, to a peer with `peer_workers`.
 ///
-/// The workers of a node are spread over all workers of the peer. The hash prevents nodes with a single
-/// worker from all dialling the first one. Returns `None` if the peer announces no workers or no port
-/// that exists.
-pub fn worker_address(own: &NodeName, worker: u16, peer: MeshAddress) -> Option<SocketAddr> {
-    PortChoice::default().address(own, worker, peer)
+/// A lane is the number of a tunnel from one node to another. Each worker has at least one, and a node has at least as many as
+/// the peer has workers, so that all of these get requests.
+pub fn lanes(worker: u16, own_workers: u16, peer_workers: u16) -> impl Iterator<Item = u16> {
+    (worker..peer_workers.max(worker + 1)).step_by(own_workers.max(1).into())
+}
+
+/// Returns the address at which the node `own` dials `peer` for a [lane](lanes): its port is base + 1 + ((hash(own) + lane)
+/// mod the peer's workers).
+///
+/// The hash prevents the first lanes of all nodes, which carry most at low load, from ending at the same worker. Returns `None`
+/// if the peer announces no workers or no port that exists.
+pub fn worker_address(own: &NodeName, lane: u16, peer: MeshAddress) -> Option<SocketAddr> {
+    PortChoice::of(lane).address(own, peer)
 }
 
 /// Returns the pairs of endpoints between which either node dials, each with the number at `own` first. Every endpoint of
 /// both nodes is in at least one pair.
 pub fn greeted_endpoints(own: &Announcement, peer: &Announcement) -> BTreeSet<(u8, u8)> {
     let dialled = |from: &Announcement, to: &Announcement| -> Vec<(u8, u8)> {
-        let pair = |worker: u16| {
-            let offset = worker_address(&from.node, worker, to.mesh)?.port() - to.mesh.base.port();
+        let pair = |lane: u16| {
+            let worker = lane.checked_rem(from.mesh.workers)?;
+            let offset = worker_address(&from.node, lane, to.mesh)?.port() - to.mesh.base.port();
             u8::try_from(worker + 1).ok().zip(u8::try_from(offset).ok())
         };
-        (0..from.mesh.workers).filter_map(pair).collect()
+        (0..from.mesh.workers.max(to.mesh.workers)).filter_map(pair).collect()
     };
     let inbound = dialled(peer, own).into_iter().map(|(there, here)| (here, there));
     [(0, 0)].into_iter().chain(dialled(own, peer)).chain(inbound).collect()
 }
 
-/// The ports between which a worker dials: the usual ones, or the next ones to try if those are blocked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// The ports between which a lane is dialled: the usual ones, or the next ones to try if those are blocked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortChoice {
+    lane: u16,
     failures: u32,
 }
 
 impl PortChoice {
+    /// Returns the usual ports of a lane.
+    pub fn of(lane: u16) -> Self {
+        Self { lane, failures: 0 }
+    }
+
+    pub fn usual(self) -> Self {
+        Self::of(self.lane)
+    }
+
     pub fn is_usual(self) -> bool {
         self.failures == 0
     }
 
     pub fn next(self) -> Self {
-        Self { failures: self.failures.wrapping_add(1) }
+        Self { failures: self.failures.wrapping_add(1), ..self }
     }
 
     /// Returns whether to dial from another port than the worker's own, which may be the one that is blocked.
@@ -53,9 +71,9 @@ impl PortChoice {
 
     /// Like [`worker_address`]. Each failure halves the number of the peer's worker, because a firewall that was made for
     /// fewer workers has the lower ports open. After the first worker, all follow in turn.
-    pub fn address(self, own: &NodeName, worker: u16, peer: MeshAddress) -> Option<SocketAddr> {
+    pub fn address(self, own: &NodeName, peer: MeshAddress) -> Option<SocketAddr> {
         let workers = u64::from(peer.workers);
-        let usual = (rank(&[own.as_str()]).checked_rem(workers)? + u64::from(worker)) % workers;
+        let usual = (rank(&[own.as_str()]).checked_rem(workers)? + u64::from(self.lane)) % workers;
         let steps = self.failures - self.failures.saturating_add(1) / 3;
         let halvings = usual.bit_width();
         let index = if steps <= halvings { usual >> steps } else { u64::from(steps - halvings) % workers };
@@ -79,9 +97,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn equal_numbers_of_workers_are_paired_one_to_one(own: u32, base in 1u16..60_000, workers in 1u16..256) {
-            let ports: BTreeSet<_> = (0..workers)
-                .filter_map(|worker| worker_address(&node(own), worker, peer(base, workers)))
+        fn every_worker_of_both_nodes_has_a_tunnel(own: u32, base in 1u16..60_000, own_workers in 1u16..=64, workers in 1u16..=64) {
+            let lanes: Vec<Vec<_>> = (0..own_workers).map(|worker| lanes(worker, own_workers, workers).collect()).collect();
+            prop_assert!(lanes.iter().all(|own| !own.is_empty()));
+            prop_assert_eq!(lanes.concat().len(), usize::from(own_workers.max(workers)));
+            let ports: BTreeSet<_> = lanes
+                .concat()
+                .into_iter()
+                .filter_map(|lane| worker_address(&node(own), lane, peer(base, workers)))
                 .map(|address| address.port())
                 .collect();
             prop_assert_eq!(ports, (base + 1..=base + workers).collect::<BTreeSet<_>>());
@@ -89,10 +112,10 @@ mod tests {
 
         #[test]
         fn blocked_worker_soon_tries_the_first_port_and_then_all_from_its_own(own: u32, worker in 0u16..64, workers in 1u16..=64) {
-            let choices = std::iter::successors(Some(PortChoice::default()), |choice| Some(choice.next()));
+            let choices = std::iter::successors(Some(PortChoice::of(worker)), |choice| Some(choice.next()));
             let ports: Vec<_> = choices
                 .filter(|choice| !choice.uses_spare_port())
-                .filter_map(|choice| choice.address(&node(own), worker, peer(7_000, workers)))
+                .filter_map(|choice| choice.address(&node(own), peer(7_000, workers)))
                 .map(|address| address.port())
                 .take(7 + usize::from(workers))
                 .collect();
@@ -134,12 +157,14 @@ mod tests {
             let (site, edge) = (announcement("site", own_workers), announcement("edge", peer_workers));
             let pairs = greeted_endpoints(&site, &edge);
             for worker in 0..peer_workers {
-                let dialled = worker_address(&edge.node, worker, site.mesh).unwrap().port() - 7400;
-                assert!(pairs.contains(&(dialled as u8, worker as u8 + 1)));
+                for lane in lanes(worker, peer_workers, own_workers) {
+                    let dialled = worker_address(&edge.node, lane, site.mesh).unwrap().port() - 7400;
+                    assert!(pairs.contains(&(dialled as u8, worker as u8 + 1)));
+                }
             }
             let own: BTreeSet<_> = pairs.iter().map(|(own, _)| u16::from(*own)).collect();
             assert!(own.into_iter().eq(0..=own_workers));
-            assert!(pairs.len() <= usize::from(1 + own_workers + peer_workers));
+            assert!(pairs.len() <= usize::from(1 + 2 * own_workers.max(peer_workers)));
         }
     }
 }
