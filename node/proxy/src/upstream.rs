@@ -18,7 +18,9 @@ mod unverified;
 
 pub use client_certificates::ClientCertificateStore;
 pub(crate) use connections::BackendConnection;
-pub use connections::{BackendAttempt, Connections, OutgoingRequest, PoolContext, PooledBody, TargetPool};
+pub use connections::{
+    BackendAttempt, Connections, OutgoingRequest, PoolContext, PooledBody, SpareConnections, TargetPool,
+};
 pub use provider_keys::ProviderKeyFiles;
 pub use provider_proxy::ProviderProxy;
 pub use secrets::Secrets;

@@ -18,7 +18,7 @@ use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_proxy::upstream::{
-    ClientCertificateStore, PoolContext, ProviderKeyFiles, ProviderProxy, Secrets, Trust,
+    ClientCertificateStore, PoolContext, ProviderKeyFiles, ProviderProxy, Secrets, SpareConnections, Trust,
 };
 use graticule_node_routing::pool::MemberId;
 use graticule_node_runtime::FairThreads;
@@ -150,6 +150,7 @@ impl Resources {
         let pools = PoolContext {
             failing: reports,
             limits: config.worker_limits,
+            spares: SpareConnections::default(),
             trust: loader.trust(&read.files.loaded.policy, &shared),
         };
         let shared = Arc::new(shared);

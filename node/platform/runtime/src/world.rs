@@ -36,7 +36,7 @@ mod write_timeout;
 
 pub use aliases::follow_aliases;
 pub use datagrams::{Datagram, DatagramSocket};
-pub use net::InheritedSockets;
+pub use net::{InheritedSockets, moving_here};
 pub use supervisor::{Supervisor, SupervisorNotification};
 pub use write_timeout::WriteTimeoutStream;
 

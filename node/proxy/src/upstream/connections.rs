@@ -56,6 +56,7 @@ mod response_timeout;
 mod retries;
 mod send;
 mod session;
+mod spares;
 mod sweeper;
 mod trial;
 mod upgraded;
@@ -74,6 +75,7 @@ pub(crate) use opaque::BackendConnection;
 pub use response_body::PooledBody;
 use retries::Attempts;
 use send::{BROKEN, ExchangeError, Exchanged};
+pub use spares::SpareConnections;
 use upload::anticipates_content;
 
 /// One worker's connections to recently used backends. Must be created and used on that worker's
@@ -85,11 +87,10 @@ pub struct Connections {
     backends: Rc<Backends>,
     handles: Rc<PoolHandles>,
     window_budget: SharedBudget,
-    descriptors: Descriptors,
     _sweeper: Task,
 }
 
-/// Connects a worker's connections to the control runtime.
+/// Connects a worker's connections to the control runtime, and to the other workers.
 #[derive(Debug, Clone)]
 pub struct PoolContext {
     /// Receives a report when a streak of failures begins at a backend, or becomes long enough for an
@@ -98,6 +99,7 @@ pub struct PoolContext {
     /// The authorities that verify backends' certificates.
     pub trust: Trust,
     pub limits: WorkerLimits,
+    pub spares: SpareConnections,
 }
 
 /// The pool that a request is sent to, as of one snapshot.
@@ -209,7 +211,8 @@ impl<'r> OutgoingRequest<'r> {
 impl Connections {
     /// Creates an empty set of connections. Must be called on the runtime that will use them.
     pub fn new(world: &World, context: PoolContext) -> Self {
-        let backends = Rc::new(Backends::default());
+        let descriptors = Descriptors::new(context.limits.backend_connections_max);
+        let backends = Rc::new(Backends::new(context.spares, descriptors));
         let handles = Rc::new(PoolHandles::new(context.failing, Arc::clone(&world.clock)));
         // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
         let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
@@ -220,7 +223,6 @@ impl Connections {
             backends,
             handles,
             window_budget: shared_budget(context.limits.growth_bytes_max),
-            descriptors: Descriptors::new(context.limits.backend_connections_max),
             _sweeper: sweeper,
         }
     }

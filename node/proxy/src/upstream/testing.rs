@@ -50,5 +50,10 @@ impl OnePool {
 
 /// Returns links that discard reports of failures, without any authorities.
 pub(crate) fn links() -> PoolContext {
-    PoolContext { failing: mpsc::channel(1).0, trust: Trust::default(), limits: WorkerLimits::default() }
+    PoolContext {
+        failing: mpsc::channel(1).0,
+        trust: Trust::default(),
+        limits: WorkerLimits::default(),
+        spares: super::SpareConnections::default(),
+    }
 }

@@ -1,5 +1,6 @@
 //! The machine's sockets.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -180,6 +181,27 @@ impl SystemStream {
         let (reader, writer) = stream.into_split();
         Self { reader, writer: Arc::new(Writer(Some(writer))) }
     }
+
+    /// Registers the socket with the runtime of this thread, instead of the one that has opened it.
+    #[cold]
+    fn move_here(&mut self) -> io::Result<()> {
+        let socket = SockRef::from(self.reader.as_ref()).try_clone()?;
+        *self = Self::new(TcpStream::from_std(socket.into())?);
+        Ok(())
+    }
+}
+
+/// Runs `read`, and moves the outgoing connection that it reads to the runtime of this thread. Otherwise, the thread that has
+/// opened it would have to wake this one for every response. This works through any layers above the socket, such as TLS.
+pub fn moving_here<T>(read: impl FnOnce() -> T) -> T {
+    IS_MOVING.set(true);
+    let result = read();
+    IS_MOVING.set(false);
+    result
+}
+
+thread_local! {
+    static IS_MOVING: Cell<bool> = const { Cell::new(false) };
 }
 
 impl ResetSource for Writer {
@@ -243,6 +265,9 @@ impl AsyncRead for SystemStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if IS_MOVING.take() {
+            self.move_here()?;
+        }
         if buffer.remaining() == 0 {
             return self.reader.as_ref().poll_read_ready(cx);
         }
@@ -306,3 +331,30 @@ const ACCEPT_BACKLOG: i32 = 4_096;
 const UDP_BUFFER_BYTES: usize = 2 * 1024 * 1024;
 /// The maximum length of pieces that are copied together before they are sent.
 const JOINED_BYTES_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::task::Waker;
+
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::task::local_runtime;
+    use crate::world::World;
+
+    #[test]
+    fn moved_connection_needs_its_first_runtime_no_longer() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (first, second) = (local_runtime().unwrap(), local_runtime().unwrap());
+        let mut stream = first.block_on(World::system().net.connect(listener.local_addr().unwrap())).unwrap();
+        second.block_on(async {
+            let mut cx = Context::from_waker(Waker::noop());
+            let read = moving_here(|| Pin::new(&mut stream).poll_read(&mut cx, &mut ReadBuf::new(&mut [0])));
+            assert!(read.is_pending());
+        });
+        drop(first);
+        listener.accept().unwrap().0.write_all(b"a").unwrap();
+        assert_eq!(second.block_on(stream.read_u8()).unwrap(), b'a');
+    }
+}

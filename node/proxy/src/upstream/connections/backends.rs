@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,15 +13,19 @@ use graticule_node_routing::pool::{Fault, PeakEwma};
 use graticule_node_tls::received_alert::ReceivedAlert;
 
 use super::connection::Connection;
+use super::descriptors::Descriptors;
+use super::http1::SpareHttp1;
 use super::http2::Http2Connections;
+use super::spares::{BackendKey, Spare, SpareConnections, Spares};
 use crate::upstream::transport::Endpoint;
 
 /// All backends that a pool in use, a request or an idle connection refers to.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Backends {
-    /// By endpoint and idle timeout, because pools share connections only if they agree in both.
-    by_endpoint: RefCell<HashMap<(Endpoint, Duration), Rc<Backend>>>,
-    /// The number of idle connections to all backends.
+    by_endpoint: RefCell<HashMap<BackendKey, Rc<Backend>>>,
+    spares: SpareConnections,
+    pub(super) descriptors: Descriptors,
+    /// The number of idle connections to all backends, with those that were spare at the last tick.
     idle: Cell<usize>,
     /// The number of ticks of the sweeper so far: a clock that costs nothing to read.
     ticks: Cell<u32>,
@@ -44,6 +49,7 @@ pub(super) struct Backend {
     pub(super) alert: ReceivedAlert,
     /// Idle HTTP/1.1 connections. The most recently used one is last, and is taken first.
     idle: RefCell<Vec<Idle>>,
+    spares: Arc<Spares>,
 }
 
 #[derive(Debug)]
@@ -98,10 +104,14 @@ impl Backend {
 }
 
 impl Backends {
+    pub(super) fn new(spares: SpareConnections, descriptors: Descriptors) -> Self {
+        Self { by_endpoint: RefCell::default(), spares, descriptors, idle: Cell::new(0), ticks: Cell::new(0) }
+    }
+
     /// Returns the state of a backend, and creates it if there is none.
     pub(super) fn get(&self, endpoint: Endpoint, idle_timeout: Duration) -> Rc<Backend> {
-        let fresh = |endpoint: &Endpoint| Backend {
-            endpoint: endpoint.clone(),
+        let fresh = |key: &BackendKey| Backend {
+            endpoint: key.0.clone(),
             idle_timeout,
             multiplexed: Http2Connections::default(),
             in_flight: Cell::default(),
@@ -110,13 +120,10 @@ impl Backends {
             unreachable: Cell::new(Fault::Unreachable),
             alert: ReceivedAlert::default(),
             idle: RefCell::default(),
+            spares: self.spares.join(key),
         };
         let mut known = self.by_endpoint.borrow_mut();
-        Rc::clone(
-            known
-                .entry((endpoint, idle_timeout))
-                .or_insert_with_key(|(endpoint, _)| Rc::new(fresh(endpoint))),
-        )
+        Rc::clone(known.entry((endpoint, idle_timeout)).or_insert_with_key(|key| Rc::new(fresh(key))))
     }
 
     /// Returns the number of ticks of the sweeper so far.
@@ -129,7 +136,10 @@ impl Backends {
     pub(super) async fn take_idle(&self, backend: &Backend, is_delicate: bool) -> Option<Connection> {
         let mut noticed = false;
         loop {
-            let Idle { mut connection, since } = self.pop(backend)?;
+            let Some(Idle { mut connection, since }) = self.pop(backend) else {
+                // Boxed, because it would enlarge the future of every request.
+                return Box::pin(self.take_spare(backend)).await;
+            };
             // The backend may have closed an idle connection since the runtime last polled its sockets,
             // so it polls them once. Under load, connections are idle for less than a tick, and this
             // costs nothing. Some backends close connections right after a response, so a delicate
@@ -140,6 +150,18 @@ impl Backends {
             }
             if poll_fn(|cx| Poll::Ready(connection.watch(cx))).await {
                 return Some(connection);
+            }
+        }
+    }
+
+    /// Takes over a spare connection to `backend` that is still open.
+    async fn take_spare(&self, backend: &Backend) -> Option<Connection> {
+        loop {
+            let mut connection = Box::new(backend.spares.take()?.resume(&self.descriptors)?);
+            // Lets the runtime notice if the backend has closed it.
+            tokio::task::yield_now().await;
+            if poll_fn(|cx| Poll::Ready(connection.watch(cx))).await {
+                return Some(Connection::Http1(connection));
             }
         }
     }
@@ -163,22 +185,38 @@ impl Backends {
         }
     }
 
-    /// Removes unused backends. Returns the connections that were idle for too long, which close when they are dropped.
-    pub(super) fn remove_unused(&self) -> Vec<Connection> {
+    /// Makes the connections spare that were idle for a whole tick, and removes unused backends. Returns the connections that
+    /// were idle for too long or are too many, which close when they are dropped.
+    pub(super) fn remove_unused(&self) -> Vec<SpareHttp1> {
         let now = self.ticks.get();
-        let has_expired = |idle: &mut Idle| !idle.connection.may_stay_idle(now.wrapping_sub(idle.since));
         let mut expired = Vec::new();
-        self.by_endpoint.borrow_mut().retain(|_, backend| {
+        let mut idle_count = 0;
+        let mut known = self.by_endpoint.borrow_mut();
+        let unused = known.extract_if(|_, backend| {
             let mut idle = backend.idle.borrow_mut();
-            expired.extend(idle.extract_if(.., has_expired).map(|idle| idle.connection));
+            let offered = idle
+                .extract_if(.., |idle| !idle.connection.is_reusable() || now.wrapping_sub(idle.since) > 1)
+                .filter_map(|Idle { connection, since }| {
+                    Some(Spare { connection: connection.into_spare()?, since })
+                })
+                .collect();
+            let (removed, spare_count) =
+                backend.spares.renew(offered, &self.descriptors, IDLE_PER_BACKEND_MAX, now);
+            expired.extend(removed);
+            idle_count += idle.len() + spare_count;
             let multiplexed = backend.multiplexed.sweep();
-            !idle.is_empty() || multiplexed || Rc::strong_count(backend) > 1
+            idle.is_empty() && spare_count == 0 && !multiplexed && Rc::strong_count(backend) == 1
         });
-        self.idle.set(self.idle.get() - expired.len());
+        for (key, backend) in unused {
+            let spares = Arc::clone(&backend.spares);
+            drop(backend);
+            self.spares.leave(&key, spares);
+        }
+        self.idle.set(idle_count);
         expired
     }
 
-    /// Closes some idle connections to free their descriptors: of those to one backend, the older half.
+    /// Closes some idle connections to free their descriptors: of those to one backend, the spare ones and the older half.
     pub(super) fn close_idle(&self) {
         let mut closed = 0;
         for backend in self.by_endpoint.borrow().values() {
@@ -186,7 +224,7 @@ impl Backends {
             let older = idle.len().div_ceil(2);
             idle.drain(..older);
             self.idle.set(self.idle.get() - older);
-            closed += older + backend.multiplexed.close_idle();
+            closed += older + backend.spares.close(&self.descriptors) + backend.multiplexed.close_idle();
             if closed >= CLOSED_AT_ONCE {
                 break;
             }
@@ -208,7 +246,7 @@ impl Backends {
 
 /// The weight of one request in a share.
 const SMOOTHING: f32 = 1.0 / 8.0;
-/// The maximum number of idle connections of one worker to one backend.
+/// The maximum number of idle connections of one worker to one backend, and of the spare ones of all workers.
 const IDLE_PER_BACKEND_MAX: usize = 256;
 /// The maximum number of idle connections of one worker to all backends.
 const IDLE_MAX: usize = 8_192;

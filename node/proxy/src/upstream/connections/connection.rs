@@ -2,7 +2,7 @@
 
 use std::task::Context;
 
-use super::http1::Http1;
+use super::http1::{Http1, SpareHttp1};
 use super::http2::StreamPermit;
 
 /// An HTTP/1.1 connection, or a stream of a shared HTTP/2 connection.
@@ -15,12 +15,11 @@ pub(super) enum Connection {
 }
 
 impl Connection {
-    /// Returns whether another request can still use the connection after this many ticks of the sweeper. Streams
-    /// of shared ones are never kept.
-    pub(super) fn may_stay_idle(&mut self, ticks: u32) -> bool {
+    /// Returns the connection for any worker, if it is reusable. Streams of shared ones are never kept.
+    pub(super) fn into_spare(self) -> Option<SpareHttp1> {
         match self {
-            Self::Http1(connection) => connection.may_stay_idle(ticks),
-            Self::Http2(_) => false,
+            Self::Http1(connection) => connection.into_spare(),
+            Self::Http2(_) => None,
         }
     }
 

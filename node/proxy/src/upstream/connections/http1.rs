@@ -30,6 +30,9 @@ use super::upload::BackendUpload;
 use crate::http1::{MessageWriter, WriteError};
 
 mod request;
+mod spare;
+
+pub(super) use spare::SpareHttp1;
 
 /// An open HTTP/1.1 connection. Dropping it closes it.
 #[derive(derive_more::Debug)]
@@ -51,7 +54,7 @@ pub(super) struct Http1 {
     /// Runs from the last moment at which the backend was known to be still responding. Its own timer does not wait
     /// for a slow client to read the rest.
     idle: IdleTimer,
-    _descriptor: DescriptorPermit,
+    descriptor: DescriptorPermit,
 }
 
 enum Io {
@@ -102,6 +105,10 @@ impl ExpectedHead {
 
 impl Http1 {
     pub(super) fn new(stream: Stream, descriptor: DescriptorPermit, idle_timeout: Duration) -> Self {
+        Self::with_timer(stream, descriptor, IdleTimer::new(idle_timeout))
+    }
+
+    fn with_timer(stream: Stream, descriptor: DescriptorPermit, idle: IdleTimer) -> Self {
         Self {
             io: Io::Open(stream),
             input: BytesMut::new(),
@@ -110,8 +117,8 @@ impl Http1 {
             body: BodyDecoder::new(Framing::Length(0)),
             keep_alive: true,
             is_watched: false,
-            idle: IdleTimer::new(idle_timeout),
-            _descriptor: descriptor,
+            idle,
+            descriptor,
         }
     }
 
@@ -119,12 +126,6 @@ impl Http1 {
     /// neither closed the connection nor sent anything else.
     pub(super) fn is_ready(&mut self) -> bool {
         self.is_ready_or_wakes(&mut Context::from_waker(Waker::noop()))
-    }
-
-    /// Returns whether the connection [is ready](Self::is_ready), and may still be used after this many ticks of the
-    /// sweeper.
-    pub(super) fn may_stay_idle(&mut self, ticks: u32) -> bool {
-        !self.idle.has_expired_after(ticks) && self.is_ready()
     }
 
     /// Like [`is_ready`](Self::is_ready), immediately before a request is sent. The task is woken when

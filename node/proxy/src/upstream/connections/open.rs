@@ -54,11 +54,11 @@ impl Connections {
 
     /// Takes the descriptor for a new connection, from an idle one if none is free.
     pub(super) async fn take_descriptor(&self) -> Option<DescriptorPermit> {
-        if let Some(descriptor) = self.descriptors.try_take() {
+        if let Some(descriptor) = self.backends.descriptors.try_take() {
             return Some(descriptor);
         }
         self.backends.close_idle();
-        let descriptor = self.descriptors.try_take()?;
+        let descriptor = self.backends.descriptors.try_take()?;
         // The socket of an HTTP/2 connection closes when the runtime drops its task.
         tokio::task::yield_now().await;
         Some(descriptor)

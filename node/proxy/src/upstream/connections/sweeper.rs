@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::backends::Backends;
-use super::connection::Connection;
 use super::handle::PoolHandles;
+use super::http1::SpareHttp1;
 use super::idle_timer::IDLE_TICKS_MAX;
 
 /// Sweeps once per tick until dropped.
@@ -23,7 +23,7 @@ pub(super) async fn run(backends: Rc<Backends>, handles: Rc<PoolHandles>) {
 }
 
 /// Advances idle times by one tick, and removes what was idle for too long. Returns the connections to close.
-pub(super) fn sweep(backends: &Backends, handles: &PoolHandles) -> Vec<Connection> {
+pub(super) fn sweep(backends: &Backends, handles: &PoolHandles) -> Vec<SpareHttp1> {
     handles.sweep(backends.count_tick(), IDLE_TICKS_MAX);
     backends.remove_unused()
 }

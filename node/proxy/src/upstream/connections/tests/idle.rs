@@ -169,3 +169,44 @@ async fn idle_connection_gives_up_the_last_descriptor_and_a_busy_one_keeps_it() 
         assert_eq!(backend.seen.open.get(), 0);
     }
 }
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn workers_take_over_idle_connections_and_close_them_in_time() {
+    let net = Arc::new(MemoryNet::default());
+    let backend = Backend::in_memory(&net, ok);
+    let node = links();
+    let workers: Vec<_> = (0..8).map(|_| Connections::new(&net.world(), node.clone())).collect();
+    for worker in &workers {
+        assert_eq!(fetch(worker, &[backend.address]).await, "ok");
+        sleep(Duration::from_millis(2_500)).await;
+    }
+    assert_eq!((backend.seen.connections.get(), backend.seen.open.get()), (1, 1));
+    sleep(Pool::IDLE_TIMEOUT_DEFAULT).await;
+    assert_eq!(backend.seen.open.get(), 0);
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn spare_connection_keeps_the_announced_timeout_at_another_worker() {
+    let net = Arc::new(MemoryNet::default());
+    let backend = proxy_protocol_networks(&net, "timeout=5");
+    let node = links();
+    let workers = [(); 3].map(|()| Connections::new(&net.world(), node.clone()));
+    for (worker, (pause_ms, expected)) in workers.iter().zip([(0, 1), (3_500, 1), (4_100, 2)]) {
+        sleep(Duration::from_millis(pause_ms)).await;
+        fetch(worker, &[backend.address]).await;
+        assert_eq!(backend.seen.connections.get(), expected);
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn spare_connection_gives_up_the_last_descriptor() {
+    let net = Arc::new(MemoryNet::default());
+    let [first, second] = [(); 2].map(|()| Backend::in_memory(&net, ok));
+    let limits = WorkerLimits { backend_connections_max: 1, ..WorkerLimits::default() };
+    let connections = Connections::new(&net.world(), PoolContext { limits, ..links() });
+    for backend in [&first, &second] {
+        assert_eq!(fetch(&connections, &[backend.address]).await, "ok");
+        sleep(Duration::from_secs(3)).await;
+    }
+    assert_eq!((first.seen.open.get(), second.seen.open.get()), (0, 1));
+}
