@@ -81,8 +81,18 @@ fn add_regions(page: &Diagnostics, table: &mut Node, directory: &Directory) {
     for region in regions {
         let Some(written) = add(table, &region.name, location, Value::Table(Vec::new())) else { return };
         add(written, "country", location, Value::Text(region.country.to_string()));
-        add(written, "latitude", location, Value::Float(region.coordinates.latitude()));
-        add(written, "longitude", location, Value::Float(region.coordinates.longitude()));
+        add(
+            written,
+            "latitude",
+            location,
+            Value::Float { value: region.coordinates.latitude(), is_ambiguous: false },
+        );
+        add(
+            written,
+            "longitude",
+            location,
+            Value::Float { value: region.coordinates.longitude(), is_ambiguous: false },
+        );
         add(written, "backends", location, Value::Integer(Some(region.backends.into())));
     }
 }

@@ -32,7 +32,7 @@ fn node_of(json: &Value) -> Node {
         Value::String(text) => toml_tree::Value::Text(text.clone()),
         Value::Bool(value) => toml_tree::Value::Boolean(*value),
         Value::Number(number) if number.is_f64() => {
-            toml_tree::Value::Float(number.as_f64().unwrap_or(f64::NAN))
+            toml_tree::Value::Float { value: number.as_f64().unwrap_or(f64::NAN), is_ambiguous: false }
         }
         Value::Number(_) | Value::Null => toml_tree::Value::Integer(json.as_i64()),
         Value::Array(items) => toml_tree::Value::List(items.iter().map(node_of).collect()),

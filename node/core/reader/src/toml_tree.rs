@@ -26,7 +26,11 @@ pub enum Value {
     /// An integer; `None` if it does not fit.
     Integer(Option<i64>),
     /// A number with a fraction.
-    Float(f64),
+    Float {
+        value: f64,
+        /// Whether its point could separate thousands, as in `1.000`.
+        is_ambiguous: bool,
+    },
     Boolean(bool),
     /// A date, a time, or both.
     Date,
@@ -100,7 +104,10 @@ impl Reader<'_> {
             DeValue::Integer(digits) => {
                 Value::Integer(i64::from_str_radix(digits.as_str(), digits.radix()).ok())
             }
-            DeValue::Float(digits) => Value::Float(digits.as_str().parse().unwrap_or(f64::NAN)),
+            DeValue::Float(digits) => Value::Float {
+                value: digits.as_str().parse().unwrap_or(f64::NAN),
+                is_ambiguous: is_ambiguous_number(digits.as_str()),
+            },
             DeValue::Boolean(value) => Value::Boolean(value),
             DeValue::Datetime(_) => Value::Date,
             DeValue::Array(items) => {
@@ -130,7 +137,7 @@ impl Node {
         match self.value {
             Value::Text(_) | Value::Loose(_) => "a string",
             Value::Integer(_) => "an integer",
-            Value::Float(_) => "a number with a fraction",
+            Value::Float { .. } => "a number with a fraction",
             Value::Boolean(_) => "a boolean",
             Value::Date => "a date",
             Value::List(_) => "a list",
@@ -151,7 +158,7 @@ impl Node {
     pub fn as_integer(&self) -> Option<i64> {
         match &self.value {
             Value::Integer(value) => *value,
-            Value::Float(value) => exact_integer(*value),
+            Value::Float { value, .. } => exact_integer(*value),
             Value::Loose(text) if !is_ambiguous_number(text.trim()) => {
                 text.trim().parse().ok().or_else(|| exact_integer(text.trim().parse().ok()?))
             }
@@ -162,7 +169,7 @@ impl Node {
     /// Returns the number, with or without a fraction, if it is one.
     pub fn as_number(&self) -> Option<f64> {
         match &self.value {
-            Value::Float(value) => Some(*value),
+            Value::Float { value, .. } => Some(*value),
             Value::Integer(value) => value.map(|value| value as f64),
             Value::Loose(text) => text.trim().parse().ok(),
             _ => None,

@@ -222,7 +222,7 @@ pub fn mismatch_with(diagnostics: &Diagnostics, node: &Node, expected: &str, hel
         Value::Text(text) | Value::Loose(text) => format!("\"{}\"", shortened(text)),
         Value::Integer(Some(value)) => value.to_string(),
         Value::Integer(None) => "an integer that does not fit".to_owned(),
-        Value::Float(value) => value.to_string(),
+        Value::Float { value, .. } => value.to_string(),
         Value::Boolean(value) => value.to_string(),
         Value::Date | Value::List(_) | Value::Table(_) => node.kind().to_owned(),
     };

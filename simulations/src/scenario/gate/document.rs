@@ -90,7 +90,7 @@ fn copy(node: &Node) -> Toml {
     match &node.value {
         Value::Text(text) | Value::Loose(text) => text.clone().into(),
         Value::Integer(number) => number.unwrap_or(i64::MAX).into(),
-        Value::Float(number) => (*number).into(),
+        Value::Float { value: number, .. } => (*number).into(),
         Value::Boolean(value) => (*value).into(),
         // No policy accepts a date or a fraction, so the node reports it.
         Value::Date => f64::NAN.into(),

@@ -54,7 +54,7 @@ impl RedactedSettings {
             }
             (Value::Text(text) | Value::Loose(text), _) if is_shown => text.clone(),
             (Value::Integer(Some(number)), _) if is_shown => number.to_string(),
-            (Value::Float(number), _) if is_shown => number.to_string(),
+            (Value::Float { value: number, .. }, _) if is_shown => number.to_string(),
             (Value::Boolean(value), _) if is_shown => value.to_string(),
             _ => "(withheld)".to_owned(),
         };

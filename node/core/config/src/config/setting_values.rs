@@ -110,7 +110,7 @@ fn canonical(node: &Node, shape: &Shape) -> String {
     match &node.value {
         Value::Text(text) | Value::Loose(text) => without_units(text.clone(), shape),
         Value::Integer(number) => number.unwrap_or_default().to_string(),
-        Value::Float(number) => number.to_string(),
+        Value::Float { value: number, .. } => number.to_string(),
         Value::Boolean(value) => value.to_string(),
         Value::Date => String::new(),
         Value::List(nodes) => {

@@ -124,11 +124,11 @@ fn check_values(document: &TenantDocument, held: &[&TenantDocument], diagnostics
             sum_of_top_ups(excessive(), count) <= sum_of_top_ups(replaced, count)
         })
     };
-    for OwnValue { location, excess, top_up, .. } in excessive() {
+    for OwnValue { location, excess, help, top_up, .. } in excessive() {
         if let Some(message) = excess
             && !top_up.is_some_and(|(count, amount)| amount.0 > 0 && is_replacement(count))
         {
-            diagnostics.error_with(*location, message.clone(), OwnValue::HELP);
+            diagnostics.error_with_optional_help(*location, message.clone(), help.map(str::to_owned));
         }
     }
 }

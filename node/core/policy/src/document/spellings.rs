@@ -69,7 +69,7 @@ fn permits(shape: &Shape, key: &str, plain: &Value) -> bool {
 /// Returns the plain spelling of a value that looks like one that is written in another way.
 fn plain_spelling(Entry { key, node, .. }: &Entry) -> Option<Value> {
     match &node.value {
-        Value::Integer(_) | Value::Float(_) if PRICES.contains(&key.as_str()) => {
+        Value::Integer(_) | Value::Float { .. } if PRICES.contains(&key.as_str()) => {
             Some(Value::Text(node.as_number()?.to_string()))
         }
         Value::Text(text) if key == RATE => {

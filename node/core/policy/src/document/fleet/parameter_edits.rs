@@ -74,7 +74,7 @@ fn json(diagnostics: &Diagnostics, node: &Node) -> Option<serde_json::Value> {
         Value::Text(written) | Value::Loose(written) => Some(serde_json::Value::from(written.as_str())),
         Value::Boolean(value) => Some(serde_json::Value::from(*value)),
         Value::Integer(value) => value.map(serde_json::Value::from),
-        Value::Float(value) => Number::from_f64(*value).map(serde_json::Value::Number),
+        Value::Float { value, .. } => Number::from_f64(*value).map(serde_json::Value::Number),
         Value::Date => None,
     };
     if plain.is_none() {

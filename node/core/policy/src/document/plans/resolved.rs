@@ -103,7 +103,7 @@ fn inline(node: &Node) -> String {
     match &node.value {
         Value::Text(text) | Value::Loose(text) => quoted(text),
         Value::Integer(Some(number)) => number.to_string(),
-        Value::Float(number) => format!("{number:?}"),
+        Value::Float { value: number, .. } => format!("{number:?}"),
         Value::Boolean(value) => value.to_string(),
         Value::Integer(None) | Value::Date => quoted(node.kind()),
         Value::List(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),

@@ -7,7 +7,7 @@ use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
 
-use super::amount::{Amount, ONE};
+use super::amount::{Amount, ONE, check_point};
 use crate::policy::Budget;
 
 /// By default, nothing is adjustable.
@@ -94,8 +94,12 @@ impl Adjustable {
 impl Bounds {
     fn read(diagnostics: &Diagnostics, entry: &Entry) -> Option<Self> {
         let table = Table::open(diagnostics, &entry.node, BoundKeys::KEYS)?;
-        let [min, max, top_up_max] =
-            ["min", "max", "top_up_max"].map(|key| table.optional(key, Amount::read));
+        let [min, max, top_up_max] = ["min", "max", "top_up_max"].map(|key| {
+            if let Some(bound) = table.entry(key) {
+                check_point(diagnostics, &bound.node, key, &entry.key);
+            }
+            table.optional(key, Amount::read)
+        });
         let size = match (min, max) {
             (Some(min), Some(max)) if min.value > max.value => {
                 diagnostics.error(min.location, "`min` is greater than `max`");

@@ -4,9 +4,10 @@ use std::fmt;
 
 use graticule_node_atomics::{Quota, Rate};
 use graticule_node_base::cost::Cost;
-use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_base::text::is_ambiguous_number;
+use graticule_node_reader::diagnostics::{Diagnostics, shortened};
 use graticule_node_reader::toml_tree::{Node, Value};
-use graticule_node_reader::value_readers::mismatch;
+use graticule_node_reader::value_readers::mismatch_with;
 
 use crate::policy::{Budget, BudgetLimit, BudgetUnit};
 
@@ -18,13 +19,14 @@ impl Amount {
     /// Reads a number, or a string with one, which keeps the decimal places of cost exact.
     pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
         let written = match &node.value {
-            Value::Float(number) => Some(number.to_string()),
+            Value::Float { value: number, .. } => Some(number.to_string()),
             Value::Integer(number) => number.map(|number| number.to_string()),
             _ => node.as_text().map(str::to_owned),
         };
         let amount = written.as_deref().and_then(Self::parse);
         if amount.is_none() {
-            mismatch(diagnostics, node, "an amount such as 5000, or \"25.50\" for cost");
+            let help = comma_help(node).map(str::to_owned);
+            mismatch_with(diagnostics, node, "an amount such as 5000, or \"25.50\" for cost", help);
         }
         amount
     }
@@ -83,6 +85,30 @@ impl fmt::Display for Amount {
         let text = format!("{}.{:09}", self.0 / ONE, self.0 % ONE);
         f.write_str(text.trim_end_matches('0').trim_end_matches('.'))
     }
+}
+
+/// Reports a hazard if the amount or quota in `node` is written like `1.000`, which many people read as a thousand. `key`
+/// belongs to the budget or top-up `name`.
+pub(super) fn check_point(diagnostics: &Diagnostics, node: &Node, key: &str, name: &str) {
+    let written = match &node.value {
+        Value::Float { value, is_ambiguous: true } => format!("{value:.3}"),
+        Value::Text(text) => text.split('/').next().unwrap_or_default().trim().to_owned(),
+        _ => return,
+    };
+    if is_ambiguous_number(&written) {
+        let fraction = written.trim_end_matches('0').trim_end_matches('.');
+        diagnostics.hazard(
+            node.location,
+            format!("`{written}` as the {key} of `{}` is ambiguous", shortened(name)),
+            format!("write {} or {fraction}", written.replace('.', "")),
+        );
+    }
+}
+
+/// Returns advice for an invalid amount or quota that has a comma.
+pub(super) fn comma_help(node: &Node) -> Option<&'static str> {
+    let help = "write thousands without a separator, as in 1000, and fractions with a point";
+    node.as_text()?.contains(',').then_some(help)
 }
 
 pub(super) const ONE: u128 = 1_000_000_000;

@@ -11,7 +11,7 @@ use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{count, distinct, mismatch, mismatch_with, one_of};
 
-use super::amount::IN_FLIGHT_MAX;
+use super::amount::{IN_FLIGHT_MAX, check_point, comma_help};
 use super::content::RuleKeys;
 use super::{RawContentRule, TenantDocument, content, values};
 use crate::digest::Canonical;
@@ -118,6 +118,9 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
     }
     let table = Table::open(diagnostics, &entry.node, BudgetKeys::KEYS)?;
     let name = name(diagnostics, entry);
+    for size in ["quota", "burst", "in_flight_max"].into_iter().filter_map(|key| table.entry(key)) {
+        check_point(diagnostics, &size.node, &size.key, &entry.key);
+    }
     let condition = content::condition(&table, regexes);
     let unit = unit(&table)?;
     let written = if table.entry("quota").is_some() {
@@ -292,7 +295,9 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
                 unit.into_str()
             )
         };
-        let help = if unit == BudgetUnit::Requests && node.as_text().is_some_and(|text| text.contains('.')) {
+        let help = if let Some(help) = comma_help(node) {
+            help
+        } else if unit == BudgetUnit::Requests && node.as_text().is_some_and(|text| text.contains('.')) {
             "for an amount of money, add `unit = \"cost\"`"
         } else {
             "the periods are `minute`, `hour`, `day`, `week`, `month` and `lifetime`; for others, use `rate`"
@@ -602,10 +607,30 @@ mod tests {
     }
 
     #[test]
+    fn point_that_may_separate_thousands_loads_but_cannot_be_published() {
+        for keys in
+            ["quota = '1.000/month', unit = 'cost'", "rate = '5/s', burst = 1.000", "in_flight_max = 1.000"]
+        {
+            let (document, found) =
+                check_tenant(&tenant_with_budgets("a", &format!("a = {{ {keys} }}")), None);
+            assert!(document.is_some() && found.iter().any(Diagnostic::is_hazard), "{keys}");
+            assert!(shown(&found).contains("write 1000 or 1"), "{keys}: {}", shown(&found));
+        }
+        for keys in [
+            "quota = '25.50/month', unit = 'cost'",
+            "quota = '1.125/day', unit = 'cost'",
+            "in_flight_max = 1.0",
+        ] {
+            read(&format!("a = {{ {keys} }}")).unwrap();
+        }
+    }
+
+    #[test]
     fn mistakes_in_quotas_say_what_is_expected() {
         for (keys, expected) in [
             ("quota = '5/m'", "the periods are"),
             ("quota = '0/day'", "of 1 to"),
+            ("quota = '1,000/day'", "without a separator"),
             ("quota = '100000000000001/day'", "of 1 to"),
             ("quota = 5", "a quota such as"),
             ("quota = '5/day', rate = '5/s'", "a budget of its own"),

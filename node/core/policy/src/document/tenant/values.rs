@@ -14,11 +14,11 @@ use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::parsed;
 
 use super::adjustable::Adjustable;
-use super::amount::Amount;
+use super::amount::{Amount, check_point};
 use super::plan::{PlanText, add_networks, set, table_of};
 use super::top_up_effects::TopUpEffect;
 use crate::digest::Canonical;
-use crate::policy::{Budget, BudgetLimit, ConsumerName, Digest, QuotaTerms, TopUp};
+use crate::policy::{Budget, BudgetLimit, BudgetUnit, ConsumerName, Digest, QuotaTerms, TopUp};
 use crate::rules::OriginPattern;
 use crate::rules::shared::{canonical_text, is_feed, is_file};
 
@@ -30,6 +30,8 @@ pub(in crate::document) struct OwnValue {
     pub(in crate::document) location: Location,
     /// Why a tenant cannot get it now.
     pub(in crate::document) excess: Option<String>,
+    /// What to do about `excess`, unless that says it.
+    pub(in crate::document) help: Option<&'static str>,
     /// For a top-up, what identifies the count that it raises, and its amount.
     pub(in crate::document) top_up: Option<(Digest, Amount)>,
     /// `None` unless it is a top-up of a tenant with a plan.
@@ -37,7 +39,7 @@ pub(in crate::document) struct OwnValue {
 }
 
 impl OwnValue {
-    pub(in crate::document) const HELP: &str = "keep to `[adjustable]` of the plan, or choose another plan";
+    const HELP: &str = "keep to `[adjustable]` of the plan, or choose another plan";
 }
 
 /// Reads the keys of this module, and applies them to `budgets`. If the document `is_part`, its plan is not known.
@@ -113,6 +115,7 @@ impl Reader<'_> {
     fn sizes(&mut self, values: &Table<'_>, budgets: &mut [Located<Budget>]) {
         let written = values.or("budgets", &[][..], entries);
         for entry in at_most(self.diagnostics, written, Adjustable::BUDGETS_MAX, "sizes") {
+            check_point(self.diagnostics, &entry.node, "size", &entry.key);
             let Some((size, plan)) = Amount::read(self.diagnostics, &entry.node).zip(self.plan) else {
                 continue;
             };
@@ -185,6 +188,7 @@ impl Reader<'_> {
             digest: digest(kind, entry),
             location,
             excess,
+            help: Some(OwnValue::HELP),
             top_up: None,
             effect: None,
         });
@@ -209,6 +213,8 @@ impl Reader<'_> {
             let added = top_up.add_to(budgets, consumers);
             let quota = budgets.iter().find(|budget| added.is_ok() && top_up.is_for(&budget.value));
             let effect = self.plan.map(|plan| top_up.effect(plan, quota.map(|quota| &quota.value)));
+            // The bounds of the plan are not the cause if the top-up does not fit its quota.
+            let help = added.is_ok().then_some(OwnValue::HELP);
             let (location, excess) = match added.and_then(|()| self.check_bound(top_up, sum.map(Amount))) {
                 Ok(()) => (top_up.entry.location, None),
                 Err(Located { value, location }) => (location, Some(value)),
@@ -218,6 +224,7 @@ impl Reader<'_> {
                 digest: top_up.digest(),
                 location,
                 excess,
+                help,
                 top_up: Some(raised),
                 effect,
             });
@@ -263,6 +270,12 @@ impl<'d> WrittenTopUp<'d> {
         let amount = TopUpKeys::amount(&table);
         let consumer = TopUpKeys::consumer(&table);
         let bought_for = TopUpKeys::bought_for(&table);
+        // The tenant API adds `bought_for`. Programs format its amounts, and a payment must not be refused for that.
+        if bought_for.is_none()
+            && let Some(typed) = table.entry("amount")
+        {
+            check_point(diagnostics, &typed.node, "amount", &entry.key);
+        }
         let at_s = TopUpKeys::at_s(&table)?;
         Some(Self { entry, budget: budget?, amount: amount?, consumer, at_s, bought_for })
     }
@@ -333,8 +346,9 @@ impl<'d> WrittenTopUp<'d> {
             });
         };
         let Some(amount) = self.amount.value.in_unit(quota.unit).filter(|amount| *amount > 0) else {
+            let kind = if quota.unit == BudgetUnit::Cost { "number" } else { "whole number" };
             let value = format!(
-                "{} is no amount of {} that `{name}` can get",
+                "{} is no amount of {} that `{name}` can get; write a {kind} above 0 that a quota can hold",
                 self.amount.value,
                 quota.unit.into_str()
             );

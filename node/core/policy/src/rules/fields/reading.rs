@@ -135,7 +135,7 @@ fn json(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
         Value::Text(text) | Value::Loose(text) => Some(text.as_str().into()),
         Value::Integer(Some(integer)) => Some((*integer).into()),
         // Digests do not tell `1.0` from `1`.
-        Value::Float(number) if number.is_finite() => {
+        Value::Float { value: number, .. } if number.is_finite() => {
             Some(node.as_integer().map_or(Json::from(*number), Json::from))
         }
         Value::Boolean(value) => Some((*value).into()),
@@ -143,7 +143,7 @@ fn json(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
         Value::Table(entries) => {
             entries.iter().map(|entry| Some((entry.key.clone(), json(diagnostics, &entry.node)?))).collect()
         }
-        Value::Integer(None) | Value::Float(_) | Value::Date => {
+        Value::Integer(None) | Value::Float { .. } | Value::Date => {
             mismatch(diagnostics, node, "a string, a finite number, true, false, a list or a table");
             None
         }

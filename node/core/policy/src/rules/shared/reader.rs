@@ -213,7 +213,7 @@ pub(crate) fn canonical_text(node: &Node) -> Canonical {
 fn encode(node: &Node, is_ordered: bool, text: &dyn Fn(&str) -> Canonical) -> Canonical {
     match &node.value {
         Value::Text(written) | Value::Loose(written) => text(written),
-        Value::Integer(_) | Value::Float(_) => match node.as_integer() {
+        Value::Integer(_) | Value::Float { .. } => match node.as_integer() {
             Some(integer) => Canonical::of("integer").number(integer.cast_unsigned()),
             None => Canonical::of("float").number(node.as_number().unwrap_or_default().to_bits()),
         },

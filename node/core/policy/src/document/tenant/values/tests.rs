@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use crate::document::testing::{fleet, fleet_source, shown};
-use crate::document::{Admission, Plans, TenantDocument, load};
+use crate::document::{Admission, Plans, TenantDocument, check_plan, load};
 
 const PRO: &str = "
 budgets = { m = { quota = '100/month' }, r = { rate = '10/s', burst = 20 }, c = { quota = '0/lifetime' } }
@@ -78,6 +79,32 @@ fn value_beyond_its_bounds_is_refused_when_new_and_limited_when_held() {
     }
     assert_eq!(limits("values.budgets.m = 501")[1], "quota 500/month");
     assert!(refusals("", "values.billing_day = 2", &[]).contains("no adjustable billing day"));
+}
+
+#[test]
+fn malformed_amount_gets_advice_about_its_form() {
+    let top_up = |amount: &str| format!("top_ups.t = {{ budget = 'm', amount = '{amount}', at_s = 1 }}");
+    let fraction = refusals(PRO, &top_up("1.5"), &[]);
+    assert!(fraction.contains("write a whole number") && !fraction.contains("[adjustable]"), "{fraction}");
+    assert!(refusals(PRO, &top_up("31"), &[]).contains("[adjustable]"));
+    assert!(read(PRO, &top_up("1,000")).unwrap_err().contains("without a separator"));
+}
+
+#[test]
+fn typed_amount_whose_point_may_separate_thousands_is_a_hazard() {
+    let has_hazard = |keys: &str| {
+        let (document, found) = Plans::read([plan(PRO)]).check_tenant(&tenant("a", keys), Some(&fleet()));
+        assert!(document.is_some(), "{keys}");
+        found.iter().any(Diagnostic::is_hazard)
+    };
+    assert!(has_hazard("values.budgets.m = 60.000"));
+    assert!(!has_hazard("values.budgets.m = 60.0"));
+    let top_up = "budget = 'm', amount = '1.000', at_s = 1";
+    assert!(has_hazard(&format!("top_ups.t = {{ {top_up} }}")));
+    assert!(!has_hazard(&format!("top_ups.t = {{ {top_up}, bought_for = 'requests/month' }}")));
+
+    let (_, found) = check_plan(&plan(&PRO.replace("max = 500", "max = 500.000")), Some(&fleet()), None);
+    assert!(shown(&found).contains("`500.000` as the max of `m` is ambiguous"), "{}", shown(&found));
 }
 
 #[test]
