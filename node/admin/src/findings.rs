@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_node_api::{Budget, Finding};
+use graticule_node_api::{Budget, Finding, Reload};
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_data::StoreFault;
 use graticule_node_diagnosis::local::{self, Certificate, FailingStore, KeyOutside};
@@ -57,11 +57,9 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     });
     findings.extend(local::keys_outside(state.peers.region.as_str(), &keys.collect::<Vec<_>>()));
     let directory = state.documents.path.join("").display().to_string();
-    let provider_keys = state.shared.models.keys.table();
-    for mut reload in responses::reloads(state) {
+    for reload in responses::reloads(state) {
         // The key of a provider has a problem of its own.
-        let key_errors = reload.errors.extract_if(.., |error| provider_keys.explains(error)).count();
-        if key_errors == 0 || !reload.errors.is_empty() {
+        if reload.what != Reload::PROVIDER_KEYS {
             findings.extend(local::refused_files(&reload, &directory));
         }
     }

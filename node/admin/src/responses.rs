@@ -7,6 +7,7 @@ use graticule_gossip_core::MeshAddress;
 use graticule_node_api as api;
 use graticule_node_atomics::PeerId;
 use graticule_node_mesh::mesh::{self, Cost};
+use graticule_node_models::KeyTable;
 use graticule_node_policy::policy::{Tenant, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::Reloadable;
@@ -111,7 +112,33 @@ pub(super) fn reloads(state: &AdminState) -> Vec<api::Reload> {
             absent: ids(refusal.absent),
         }
     };
-    Reloadable::ALL.map(reload).into()
+    let provider_keys = state.shared.models.keys.table();
+    let mut reloads = Vec::from(Reloadable::ALL.map(reload));
+    let documents = reloads.iter_mut().find(|reload| reload.what == Reloadable::Documents.into_str());
+    let of_keys = documents.and_then(|documents| split_off_key_errors(documents, &provider_keys));
+    reloads.extend(of_keys);
+    reloads
+}
+
+/// The keys of providers are read together with the documents, which are in force even if a key is unusable.
+fn split_off_key_errors(documents: &mut api::Reload, keys: &KeyTable) -> Option<api::Reload> {
+    let errors: Vec<_> = documents.errors.extract_if(.., |error| keys.explains(error)).collect();
+    if errors.is_empty() {
+        return None;
+    }
+    let refused_for_ms = documents.refused_for_ms;
+    if documents.errors.is_empty() {
+        documents.successful = true;
+        documents.refused_for_ms = None;
+    }
+    Some(api::Reload {
+        what: api::Reload::PROVIDER_KEYS.to_owned(),
+        successful: false,
+        refused_for_ms,
+        errors,
+        kept: Vec::new(),
+        absent: Vec::new(),
+    })
 }
 
 pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {

@@ -441,6 +441,29 @@ fn refused_reload_is_reported_with_errors_and_kept_tenants() {
 }
 
 #[test]
+fn unusable_provider_key_is_no_refusal_of_the_documents() {
+    run(async {
+        let server = start();
+        let shared = &server.state.shared;
+        let cause = "providers/a: the key is in quotes";
+        let mut keys = graticule_node_models::KeyTable::default();
+        keys.errors.insert((1, None), cause.to_owned());
+        shared.models.keys.replace(keys, Vec::new());
+        for (errors, are_documents_in_force) in [(vec![cause], true), (vec!["beta.toml: x", cause], false)] {
+            shared.reloads.record(
+                Reloadable::Documents,
+                server.state.clock.now(),
+                Some(ReloadRefusal::of(errors)),
+            );
+            let (_, reloads) = server.get("/v1/reloads").await;
+            assert_eq!(reloads[1]["successful"], are_documents_in_force);
+            assert_eq!(reloads[5]["what"], "provider-keys");
+            assert_eq!(reloads[5]["errors"], serde_json::json!([cause]));
+        }
+    });
+}
+
+#[test]
 fn unknown_path_and_wrong_method_return_errors() {
     run(async {
         let server = start();

@@ -192,7 +192,7 @@ pub struct PlacementResource {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reload {
     /// `configuration`, `documents`, `identity` (the node's certificate), `certificates` (for clients)
-    /// or `geo`.
+    /// or `geo`; also `provider-keys` while a key file of a provider is unusable.
     pub what: String,
     /// Whether the current version of the files is in use. If not, the previous version stays in use,
     /// but a node that is started with these files may fail to start.
@@ -205,6 +205,11 @@ pub struct Reload {
     pub kept: Vec<String>,
     /// Tenants that are not served because they never had a valid document.
     pub absent: Vec<String>,
+}
+
+impl Reload {
+    /// The value of `what` for the key files of providers.
+    pub const PROVIDER_KEYS: &str = "provider-keys";
 }
 
 /// An element of `GET /v1/pools`: a tenant's backends in the called node's region, under one name.

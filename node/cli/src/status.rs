@@ -181,6 +181,8 @@ fn refused(reload: &Reload) -> Option<String> {
     let errors = reload.errors.join("\n");
     let consequence = if what == "documents" {
         "Correct this before a restart, which may fail, or stop serving these tenants"
+    } else if what == Reload::PROVIDER_KEYS {
+        "Correct these files; without an earlier key, the node skips the provider"
     } else {
         "The last good version stays in force. Correct this before a restart, which would fail"
     };
@@ -311,5 +313,7 @@ eu-1  127.0.0.1:80  127.0.0.1:443  127.0.0.1:443";
         assert!(text.contains("a restart, which would fail:"), "{text}");
         let text = refused(&Reload { what: "documents".to_owned(), ..reload(Some(0)) }).unwrap();
         assert!(text.contains("a restart, which may fail, or stop serving these tenants:"), "{text}");
+        let text = refused(&Reload { what: Reload::PROVIDER_KEYS.to_owned(), ..reload(Some(0)) }).unwrap();
+        assert!(text.contains("skips the provider:") && !text.contains("restart"), "{text}");
     }
 }

@@ -61,15 +61,16 @@ impl ProviderKeyFiles {
         for (tag, provider) in by_tag {
             let Some(name) = &provider.key else { continue };
             let last = known.platform.get(&tag);
-            let key = self.platform_file(provider).and_then(|file| read(&file, last)).flatten();
-            if key.is_none() && last.is_none_or(Option::is_some) {
+            let found = self.platform_file(provider).and_then(|file| read(&file, last));
+            let was_missing = last.is_some_and(Option::is_none) && !known.errors.contains_key(&(tag, None));
+            if found.is_none() && !was_missing {
                 let file = format!("providers/{name}");
                 tracing::warn!(
                     file,
                     "no provider key in `backends.secrets`; its targets are skipped for tenants without their own"
                 );
             }
-            table.platform.insert(tag, key);
+            table.platform.insert(tag, found.flatten());
         }
         let files = policies.iter().flat_map(|policy| self.tenant_files(policy));
         let by_owner: BTreeMap<_, _> =

@@ -209,7 +209,7 @@ impl DocumentFiles {
         let policies: Vec<_> = new.into_iter().chain([&*self.policy]).collect();
         let errors = self.trust.adopt(&self.world, directory, &policies);
         for error in errors.iter().map(|file| &file.error).filter(|error| self.log_dedup.is_new(error)) {
-            tracing::error!(%error, "cannot load a TLS file or secret of a pool");
+            tracing::error!(%error, "cannot load a TLS file, secret or provider key");
         }
         errors
     }
