@@ -177,6 +177,8 @@ impl ApiAccess {
         };
         let caller = Caller {
             name: token.map(|token| token.name.clone()),
+            // `screen` has checked and removed it.
+            has_local_token: token.is_none() && self.node_token.is_some(),
             role: token.map_or(AdminRole::Operator, |token| token.role),
             tenants: token.and_then(|token| token.tenants.clone()),
             owner: token.and_then(|token| token.owner.clone()),

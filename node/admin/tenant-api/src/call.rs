@@ -175,6 +175,7 @@ impl Call {
             route: TenantRoute::PatchConsumer,
             caller: Caller {
                 name: None,
+                has_local_token: false,
                 role: AdminRole::Operator,
                 tenants: Some(vec![tenant.clone()]),
                 owner: None,

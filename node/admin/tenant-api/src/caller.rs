@@ -8,6 +8,8 @@ use graticule_node_policy::policy::{OwnerName, TenantId};
 pub struct Caller {
     /// The name of the token, unless the API has no tokens.
     pub name: Option<String>,
+    /// Whether it has shown the local token, which a node without `[[admin.tokens]]` makes.
+    pub has_local_token: bool,
     pub role: AdminRole,
     /// The tenants to which the token is limited.
     pub tenants: Option<Vec<TenantId>>,
@@ -34,7 +36,32 @@ impl Caller {
         self.role > AdminRole::Tenants
     }
 
+    /// Describes its token for the note of a change.
+    pub(super) fn token_shown(&self) -> String {
+        match &self.name {
+            Some(name) => format!("token `{name}`"),
+            None if self.has_local_token => "local token".to_owned(),
+            None => "no token".to_owned(),
+        }
+    }
+
     pub(super) fn owner_name(&self) -> Option<&str> {
         self.owner.as_ref().map(OwnerName::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_token_is_told_from_none() {
+        let shown = |name: Option<&str>, has_local_token| {
+            let name = name.map(str::to_owned);
+            Caller { name, has_local_token, role: AdminRole::Operator, tenants: None, owner: None }
+                .token_shown()
+        };
+        assert_eq!(shown(Some("ci"), false), "token `ci`");
+        assert_eq!([shown(None, true), shown(None, false)], ["local token", "no token"]);
     }
 }

@@ -482,12 +482,10 @@ impl Proposal<'_> {
     }
 
     fn note(&self, is_erasure: bool) -> String {
-        let caller = match &self.call.caller.name {
-            Some(name) => format!("{NOTE_PREFIX}token `{name}`"),
-            // The history reaches every region, so it does not name the person.
-            None if self.call.is_of_portal => format!("{NOTE_PREFIX}portal"),
-            None => format!("{NOTE_PREFIX}no token"),
-        };
+        // The history reaches every region, so it does not name the user of a portal.
+        let author =
+            if self.call.is_of_portal { "portal".to_owned() } else { self.call.caller.token_shown() };
+        let caller = format!("{NOTE_PREFIX}{author}");
         match self.call.route {
             _ if !is_erasure => caller,
             TenantRoute::ErasePredecessors => format!("{}: {caller}", Catalogue::PREDECESSORS_NOTE),

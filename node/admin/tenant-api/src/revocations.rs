@@ -92,7 +92,13 @@ mod tests {
     }
 
     fn caller(role: AdminRole, owner: Option<&str>) -> Caller {
-        Caller { name: None, role, tenants: None, owner: owner.map(|name| name.parse().unwrap()) }
+        Caller {
+            name: None,
+            has_local_token: false,
+            role,
+            tenants: None,
+            owner: owner.map(|name| name.parse().unwrap()),
+        }
     }
 
     /// Returns the fingerprints of what an operator revokes by replacing a tenant.
