@@ -256,6 +256,17 @@ fn developers_are_offered_nothing_that_needs_an_admin() {
 }
 
 #[test]
+fn usage_says_when_it_lacks_the_calls_with_revoked_keys() {
+    let usage = &DailyUsage::default();
+    for (is_admin, consumer, is_said) in [(false, None, true), (true, Some("a"), true), (true, None, false)] {
+        let query = &UsageQuery { days: 7, consumer: consumer.map(str::to_owned) };
+        let page =
+            UsagePage { query, names: &Names::new(), usage, quotas: None }.render(&frame("a", is_admin));
+        assert_eq!(page.contains("without calls with revoked keys"), is_said, "{page}");
+    }
+}
+
+#[test]
 fn a_read_only_tenant_has_a_notice_and_no_forms() {
     let listing = Listing { is_read_only: true, ..listing("a") };
     for page in pages_of_applications("a", &frame("a", true), &listing) {

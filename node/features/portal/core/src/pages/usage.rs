@@ -77,10 +77,13 @@ impl UsagePage<'_> {
             consumers: self.consumers(),
             days: Table::new("By day", DAYS, days.map(|row| cells(Cell::optional(row.day.as_deref()), row))),
         };
-        let lead = if frame.is_admin() {
+        // The list of calls shows those with a revoked key under its application, but they have no consumer.
+        let lead = if self.query.consumer.is_some() {
+            "Requests, errors and latency of one application, without calls with revoked keys. Days are in UTC."
+        } else if frame.is_admin() {
             "Requests, errors and latency of all consumers. Days are in UTC."
         } else {
-            "Requests, errors and latency of your teams’ applications. Days are in UTC."
+            "Requests, errors and latency of your teams’ applications, without calls with revoked keys. Days are in UTC."
         };
         let mut shell = Shell::new(frame, Some(Route::Usage), "Usage", lead).with_coverage(&usage.coverage);
         match self.quotas {
