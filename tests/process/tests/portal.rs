@@ -111,7 +111,10 @@ fn ended_session_and_used_link_are_refused_at_all_nodes_also_after_a_restart() {
         let fleet = &mut saas.published.fleet;
         let [german, french, american] = [GERMAN, FRENCH, AMERICAN].map(|name| fleet.node(name));
         let once = link(german, "developer", "checkout").await;
-        until_status(german, &once, 303).await;
+        let first = until_status(german, &once, 303).await;
+        let (cookie, _) = first.header("set-cookie").unwrap().split_once(';').unwrap();
+        let second_click = until_status(german, &once.clone().header("cookie", cookie), 303).await;
+        assert_eq!(second_click.header("set-cookie"), None);
         let leaving = Browser::sign_in(german, french, "developer", "checkout").await;
         let staying = Browser::sign_in(german, french, "developer", "checkout").await;
         leaving.submit("/apis", "Sign out", &[], 303).await;

@@ -126,6 +126,20 @@ class SignIn(PortalCase):
             self.assertEqual(sorted(statuses), [303] + [401] * 5)
         self.assertIn("has been used", self.visitor(tenant).get(link).text)
 
+    def test_second_click_on_a_link_continues_the_session_of_the_first(self) -> None:
+        tenant = self.sign_up()
+        link, visitor, early = self.link(tenant), self.visitor(tenant), self.visitor(tenant)
+        visitor.get(link)
+        second = visitor.get(link, follow=False)
+        self.assertEqual((second.status, second.headers["set-cookie"]), (303, None))
+        self.assertEqual(self.sign_in(tenant, subject="other").get(link).status, 401)
+
+        again = early.get(link).headers["refresh"].partition("url=")[2]
+        refused = early.get(again)
+        self.assertEqual((refused.status, refused.headers["refresh"], early.cookies), (401, None, {}))
+        early.cookies = dict(visitor.cookies)
+        self.assertEqual(early.get(again).status, 200)
+
     def test_opening_the_portal_again_keeps_the_forms_of_the_first_tab(self) -> None:
         tenant = self.sign_up()
         visitor, earlier = self.sign_in(tenant), self.visitor(tenant)

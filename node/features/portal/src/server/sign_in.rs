@@ -63,20 +63,30 @@ pub(super) async fn sign_out(member: &Member, request: &PortalRequest) -> Result
 
 pub(super) async fn by_link(visit: &Visit, keys: &Keys, member: Option<&Member>) -> Result<Reply, Failure> {
     let token = visit.query.get("token");
-    let cause = match keys.open_dated(token, visit.now_s) {
+    let (cause, may_get_session) = match keys.open_dated(token, visit.now_s) {
         Ok((Link { user, next }, sealed_s)) => {
             let attempt = LinkUse::new(token, sealed_s, visit.now_s, random()?);
             let is_first = sign_ins::use_link(&visit.server.applications, &visit.tenant, &attempt).await;
             if is_first.ok_or_else(Failure::sign_ins_unavailable)? {
                 return begin_session(visit, keys, member, user, &next);
             }
-            "This link has been used"
+            // After a double click, the browser has the session of the first one, and needs no other.
+            if member.is_some_and(|member| member.session.user.subject() == user.subject()) {
+                return Ok(Reply::redirect(next.as_str()));
+            }
+            ("This link has been used", visit.query.get(AGAIN).is_empty())
         }
-        Err(SealError::Expired) => "This link has expired",
-        Err(SealError::Invalid) => "This link is not valid",
+        Err(SealError::Expired) => ("This link has expired", false),
+        Err(SealError::Invalid) => ("This link is not valid", false),
     };
     let failure = refusal(visit, 401, cause, "Open the portal again from where you got the link.");
-    show(visit, &LocalPath::default(), Occasion::Failed(failure)).await
+    let reply = show(visit, &LocalPath::default(), Occasion::Failed(failure)).await?;
+    if !may_get_session {
+        return Ok(reply);
+    }
+    // The second click can leave before the cookie of the first arrives, so the browser asks once more.
+    let again = format!("1; url={}?token={token}&{AGAIN}=1", Route::SignInLink.path());
+    Ok(reply.with_header(header::REFRESH, &again))
 }
 
 /// Sends the browser to the provider.
@@ -228,6 +238,8 @@ fn next(visit: &Visit) -> LocalPath {
     LocalPath::parse(visit.query.get("next")).unwrap_or_default()
 }
 
+/// The parameter of the query with which a browser returns to a link that was used.
+const AGAIN: &str = "again";
 /// The parameter of the query that has a [`Handover`].
 const HANDOVER: &str = "handover";
 const SIGN_OUT_UNSAVED: &str = "This browser is signed out, but the portal could not record that. A copy of its cookie \
