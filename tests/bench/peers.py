@@ -60,7 +60,7 @@ def nginx_proxy(port, backend_port):
         }}"""
 
 
-def serve(processes, name, core, servers, logs=False):
+def serve(processes, name, core, servers, logs=False, workers=1):
     """Starts an nginx with the given part of its `http` block; `logs` enables its access log."""
     home = processes.directory / name
     home.mkdir()
@@ -68,7 +68,7 @@ def serve(processes, name, core, servers, logs=False):
     (home / "nginx.conf").write_text(f"""
     {user}
     daemon off;
-    worker_processes 1;
+    worker_processes {workers};
     worker_rlimit_nofile 65536;
     pid {home}/pid;
     error_log {home}/error.log warn;
@@ -148,15 +148,15 @@ def two_haproxies_with(processes, name, core, backend_port, front, logs, protoco
     return [edge, serving]
 
 
-def start_haproxy(processes, name, core, proxies, logs=False, tuning=""):
-    """Starts a HAProxy with one thread and the given proxies; `logs` enables its access log."""
+def start_haproxy(processes, name, core, proxies, logs=False, tuning="", threads=1):
+    """Starts a HAProxy with the given proxies; `logs` enables its access log."""
     path = processes.directory / f"{name}.cfg"
     log = f"log stdout format raw local0\n        log-format '{LINE_OF_HAPROXY}'" if logs else ""
     if logs:
         proxies = re.sub(r"(?m)^( *bind .*)$", r"\1\n        http-request capture req.hdr(host) len 64", proxies)
     path.write_text(f"""
     global
-        nbthread 1
+        nbthread {threads}
         maxconn 4096
         {tuning}
         stats socket {processes.directory}/{name}.socket mode 600 level operator
