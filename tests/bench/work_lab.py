@@ -128,10 +128,10 @@ class Lab:
         """Warms up the contenders, and then measures them in turn."""
         for chain in chains:
             self.warm_up(chain, load)
-        return self.take_turns(chains, load)
+        return self.take_turns(chains, load, self.bench.seconds)
 
-    def take_turns(self, chains: list[Chain], load: Load) -> dict[str, list[Sample]]:
-        rounds = [[self.measure(chain, load, self.bench.seconds) for chain in chains] for _ in range(self.bench.rounds)]
+    def take_turns(self, chains: list[Chain], load: Load, seconds: float) -> dict[str, list[Sample]]:
+        rounds = [[self.measure(chain, load, seconds) for chain in chains] for _ in range(self.bench.rounds)]
         return {chain.name: list(samples) for chain, samples in zip(chains, zip(*rounds))}
 
     def warm_up(self, chain: Chain, load: Load) -> None:

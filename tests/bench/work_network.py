@@ -79,7 +79,7 @@ class Veths(Loopback):
         return link
 
     def segment_packets(self) -> None:
-        """Makes the links carry single packets. Until then, they carry batches, and count the headers of only one packet of each."""
+        """Makes the links carry single packets. Until then, they carry batches, whose headers they count only once."""
         for link in self.links:
             ip("link", "set", link.device, "gso_max_segs", 1)
             with self.serving():

@@ -1,6 +1,7 @@
 """The nodes of tests/bench/work. They have default settings, apart from their addresses and their number of workers."""
 
 import shutil
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 import machine
@@ -12,6 +13,13 @@ from processes import Process
 from work_lab import Lab
 from work_network import Link
 from work_table import OURS
+
+TENANT = """version = 1
+id = "{id}"
+match = [{{ host = "{id}.test" }}]
+redirect_http = false
+residency.allow = ["any"]
+"""
 
 
 @dataclass
@@ -28,7 +36,8 @@ class Node:
 
 def tenant(lab: Lab, policies: str = "", region: str = EDGE, pool: str = "") -> str:
     """Returns the part of a tenant's document that follows its id and host. `pool` has further keys of its only pool."""
-    return f'pools.{region} = {{ backends = ["{local(lab.backend)}"]{f", {pool}" if pool else ""} }}\n{policies}'
+    keys = ", ".join(filter(None, [f'backends = ["{local(lab.backend)}"]', pool]))
+    return f"pools.{region} = {{ {keys} }}\n{policies}"
 
 
 def one_node(lab: Lab, tenants: dict[str, str], workers: int = 1) -> Node:
@@ -53,8 +62,7 @@ class Nodes:
                           for name, (country, latitude, longitude) in REGIONS.items())
         (home / "documents/fleet.toml").write_text(f'version = 1\nmesh = "bench"\n{regions}')
         for name, text in tenants.items():
-            head = f'version = 1\nid = "{name}"\nmatch = [{{ host = "{name}.test" }}]\n'
-            (home / f"documents/tenants/{name}.toml").write_text(f'{head}redirect_http = false\nresidency.allow = ["any"]\n{text}')
+            (home / f"documents/tenants/{name}.toml").write_text(TENANT.format(id=name) + text)
         (home / "front").mkdir()
         for ending in ("pem", "key"):
             shutil.copy(lab.certificate, home / f"front/front.{ending}")
@@ -72,7 +80,5 @@ admin.listen = "{local(tcp_port())}"
 ingress = {{ http = "{local(http)}", https = "{local(https)}", certificates = "../front" }}""")
         self.seeds.append(listen)
         command = node_command(self.lab.bench.binary, config)
-        if region == EDGE:
-            return Node(self.lab.processes.start(name, command, {self.lab.proxy_core}), http, https)
-        with self.lab.network.serving():
+        with nullcontext() if region == EDGE else self.lab.network.serving():
             return Node(self.lab.processes.start(name, command, {self.lab.proxy_core}), http, https)

@@ -70,7 +70,7 @@ def start_nginx(lab: Lab, config: Nginx, listen: str, next_hop: str, is_next_tls
         {module}_ssl_verify on; {module}_ssl_name {SERVING_NAME}; {module}_ssl_conf_command Ciphersuites {CIPHER};
         """ for module in ("proxy", "grpc") if is_next_tls)
     server = config.server.replace("GRPC_NEXT", f"grpc{suffix}://next").replace("NEXT", f"http{suffix}://next")
-    return peers.serve(lab.processes, f"nginx-{len(lab.processes.running)}", lab.proxy_core, f"""
+    process: Process = peers.serve(lab.processes, f"nginx-{len(lab.processes.running)}", lab.proxy_core, f"""
         ssl_certificate {pem}; ssl_certificate_key {pem}; ssl_protocols TLSv1.3; ssl_conf_command Ciphersuites {CIPHER};
         {client_tls}
         proxy_http_version 1.1;
@@ -78,6 +78,7 @@ def start_nginx(lab: Lab, config: Nginx, listen: str, next_hop: str, is_next_tls
         upstream next {{ server {next_hop}; {config.upstream} }}
         {config.http}
         server {{ {listen} {server} }}""", workers=config.workers)
+    return process
 
 
 def haproxy(lab: Lab, config: Haproxy | None = None, has_tls: bool = False) -> Chain:
@@ -87,7 +88,7 @@ def haproxy(lab: Lab, config: Haproxy | None = None, has_tls: bool = False) -> C
 
 
 def two_haproxies(lab: Lab, protocol: str, config: Haproxy | None = None) -> Chain:
-    """`protocol` is `h2` or `http/1.1`, between the two. The first gets the options of `bind`, and the second those of `server`."""
+    """`protocol` is `h2` or `http/1.1`, between the two. The first gets `config.bind`, and the second `config.server`."""
     config = config or Haproxy()
     name, port = f"HAProxy, {'HTTP/2' if protocol == 'h2' else 'HTTP/1.1'}", tcp_port()
     inner = f"{lab.link(name).serving}:{tcp_port()}"
@@ -100,7 +101,7 @@ def two_haproxies(lab: Lab, protocol: str, config: Haproxy | None = None) -> Cha
 
 def start_haproxy(lab: Lab, config: Haproxy, bind: str, next_hop: str) -> Process:
     # The first lines continue the section `defaults`.
-    return peers.start_haproxy(lab.processes, f"haproxy-{len(lab.processes.running)}", lab.proxy_core, f"""
+    process: Process = peers.start_haproxy(lab.processes, f"haproxy-{len(lab.processes.running)}", lab.proxy_core, f"""
         option forwardfor
         http-reuse always
     listen hop
@@ -108,3 +109,4 @@ def start_haproxy(lab: Lab, config: Haproxy, bind: str, next_hop: str) -> Proces
         {config.rules}
         server next {next_hop} {config.server}
     {config.sections}""", tuning=config.tuning, threads=config.threads)
+    return process

@@ -1,7 +1,7 @@
 """The groups of tests/bench/work whose two proxies are in two network namespaces, joined by a veth pair without delay.
 
-The bytes between the regions are whole Ethernet frames in both directions, including the nodes' probes and gossip. They are counted
-in rounds of their own, because counting every packet's headers costs the kernel CPU time.
+The bytes between the regions are whole Ethernet frames in both directions, including the nodes' probes and gossip. They are
+counted in rounds of their own, because counting every packet's headers costs the kernel CPU time.
 """
 
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ GZIP = f"""gzip on; gzip_types text/css text/javascript application/json; gzip_m
 CACHE = "proxy_cache_path cache levels=1:2 keys_zone=all:10m use_temp_path=off;"
 SESSIONS = "ssl_session_cache shared:sessions:10m;"
 MANUAL_SERVING = Nginx(http=SESSIONS, upstream="keepalive 32;")
-MANUAL_EDGE = replace(MANUAL_SERVING, server="location / { proxy_cache all; proxy_pass NEXT; }", http=f"{SESSIONS} {CACHE} {GZIP}")
+MANUAL_EDGE = Nginx("location / { proxy_cache all; proxy_pass NEXT; }", f"{SESSIONS} {CACHE} {GZIP}", MANUAL_SERVING.upstream)
 # A tuned nginx keeps all connections open, holds whole responses in memory, and reads and writes in large pieces.
 TUNING = """proxy_buffer_size 64k; proxy_buffers 16 64k; proxy_busy_buffers_size 256k; proxy_max_temp_file_size 0;
     output_buffers 2 256k; gzip_buffers 8 32k; http2_chunk_size 16k; open_file_cache max=1000;"""
@@ -48,8 +48,8 @@ def tuned_pairs(lab: Lab) -> list[Chain]:
     """
     edge = Nginx("location / { proxy_pass NEXT; } location /assets/ { proxy_cache all; proxy_pass NEXT; }", f"{TUNING} {CACHE}")
     locations = "location / { proxy_pass NEXT; } location /assets/ { gzip_comp_level 9; proxy_pass NEXT; }"
-    return [two_nginx(lab, edge, Nginx(locations, f"{TUNING} {GZIP} gzip_comp_level {level};"), f"gzip level {level}", has_tls=True)
-            for level in (1, 6)]
+    serving = {level: Nginx(locations, f"{TUNING} {GZIP} gzip_comp_level {level};") for level in (1, 6)}
+    return [two_nginx(lab, edge, config, f"gzip level {level}", has_tls=True) for level, config in serving.items()]
 
 
 def link_kb(sample: Sample) -> float:
@@ -87,7 +87,8 @@ def page(bench: Bench) -> Iterator[Row]:
         with lab.only_cache_hits():
             millis = figures(lab.compare(chains, load), lambda sample: sample.micros() / 1e3)
             network.segment_packets()
-            samples = lab.take_turns(chains, load)
+            # Bytes vary little, so short rounds suffice.
+            samples = lab.take_turns(chains, load, bench.seconds / 3)
     units = {"ms of CPU time": millis, "KB between the regions": figures(samples, link_kb),
              "KB of bodies to the browser": figures(samples, lambda sample: sample.body_bytes / sample.units / 1e3)}
     for setting, variants in pairs.items():
@@ -107,5 +108,5 @@ def tunnel(bench: Bench) -> Iterator[Row]:
                   two_haproxies(lab, "http/1.1", Haproxy(tuning="tune.bufsize 131072"))]
         samples = lab.compare(chains, Load(requests=[Request(DOWNLOAD)], connections=4))
     work = "downloads over a veth, with both proxies on one core"
-    yield Row(work, "seconds of CPU time for each GB", figures(samples, lambda sample: sample.cpu_seconds / sample.body_bytes * 1e9))
+    yield Row(work, "seconds of CPU time per GB", figures(samples, lambda sample: sample.cpu_seconds / sample.body_bytes * 1e9))
     yield Row(work, "MB/s", figures(samples, lambda sample: sample.body_bytes / sample.seconds / 1e6), is_more_better=True)

@@ -58,7 +58,7 @@ def cache(bench: Bench) -> Iterator[Row]:
         for chain in chains:
             lab.fill_cache(chain, load)
         with lab.only_cache_hits():
-            micros = figures(lab.take_turns(chains, load), Sample.micros)
+            micros = figures(lab.take_turns(chains, load, bench.seconds), Sample.micros)
     for chain in ours:
         work = f"cache hit of 300 KB of JSON, in {chain.name}" + ("" if chain.name == "gzip" else "; the peers send gzip")
         yield Row(work, CPU_TIME, {OURS: micros[chain.name]} | {other.name: micros[other.name] for other in others})

@@ -37,9 +37,13 @@ def in_new_processes(bench: Bench, proxies: list[str], measure: Callable[[Lab, s
     return samples
 
 
-def memory(bench: Bench) -> Iterator[Row]:
-    """The memory of idle connections and of idle workers, without the kernel's and without mapped files."""
+def connections(bench: Bench) -> Iterator[Row]:
+    """The memory of an idle HTTP/2 connection, without the kernel's buffers."""
     yield Row("idle HTTP/2 connection with TLS, after one request", "KiB", in_new_processes(bench, PROXIES, connection_kib))
+
+
+def memory(bench: Bench) -> Iterator[Row]:
+    """The memory of idle workers, without mapped files."""
     yield Row(f"proxy with {IDLE_WORKERS} idle workers", "MiB", in_new_processes(bench, PROXIES, workers_mib))
 
 
@@ -126,7 +130,8 @@ def checking(lab: Lab, proxy: str) -> Checking:
     pools = [addresses[first:first + BACKENDS_PER_POOL] for first in range(0, len(addresses), BACKENDS_PER_POOL)]
     if proxy == OURS:
         check = f'{{ path = "/healthz", interval = "{CHECK_INTERVAL_SECONDS}s" }}'
-        tenants = {f"t{n}": f"pools.{EDGE} = {{ backends = {json.dumps(pool)}, check = {check} }}" for n, pool in enumerate(pools)}
+        tenants = {f"t{n}": f"pools.{EDGE} = {{ backends = {json.dumps(pool)}, check = {check} }}"
+                   for n, pool in enumerate(pools)}
         chain = one_node(lab, tenants).chain("t0")
     else:
         sections = "".join(f"backend b{n}\noption httpchk GET /healthz\n" + "".join(

@@ -1,7 +1,7 @@
 """The files of the application behind the proxies, and the requests with which a browser loads its page.
 
-The text is generated, so that every run has the same bytes. gzip shrinks the scripts to about 30 %, and the larger styles, HTML and
-JSON to 13 to 20 %. Images and fonts are random bytes, because they are compressed already.
+The text is generated, so that every run has the same bytes. gzip shrinks the scripts to about 28 %, and the larger styles,
+HTML and JSON to between 13 and 20 %. Images and fonts are random bytes, because they are compressed already.
 """
 
 import itertools
@@ -29,10 +29,12 @@ COMPRESSED_BYTES_MIN = 1_024
 # The page's client replaces each `{random}` with 26 characters that are new for each visit.
 COOKIES = "; ".join([
     "session=" + "{random}" * 8, "csrf={random}{random}", "device={random}", "locale=en-GB", "theme=dark", "_ga=GA1.1.{random}",
-    "_ga_stream=GS2.1.{random}{random}", "consent=necessary%3Atrue%2Cstatistics%3Atrue%2Cid%3A{random}", "support={random}{random}",
+    "_ga_stream=GS2.1.{random}{random}", "consent=necessary%3Atrue%2Cstatistics%3Atrue%2Cid%3A{random}",
+    "support={random}{random}",
 ])
 BROWSER = {
-    "user-agent": "Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/141.0.0.0 Safari/537.36",
+    "user-agent": "Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 (KHTML, like Gecko) "
+                  "Chrome/141.0.0.0 Safari/537.36",
     "accept": "*/*", "accept-encoding": "gzip, deflate, br, zstd", "accept-language": "en-GB,en;q=0.9,de;q=0.8",
     "sec-ch-ua": '"Google Chrome";v="141", "Not?A_Brand";v="8", "Chromium";v="141"', "sec-ch-ua-mobile": "?0",
     "sec-ch-ua-platform": '"Windows"', "sec-fetch-site": "same-origin", "sec-fetch-mode": "cors", "sec-fetch-dest": "empty",
@@ -110,7 +112,8 @@ class Text:
         name, other, number = self.word(), self.word(), self.chance.randrange(100)
         return self.chance.choice([
             f"function {a}{c}({b},{c}){{return {b}.{name}({c},{number})}}", f"if(null!=={a}&&{a}.{name}){b}={c}.{other};",
-            f'const {a}={{{name}:{b},{other}:"{self.word()}"}};', f"for(let {a}=0;{a}<{b}.length;{a}++){c}.push({b}[{a}].{name});",
+            f'const {a}={{{name}:{b},{other}:"{self.word()}"}};',
+            f"for(let {a}=0;{a}<{b}.length;{a}++){c}.push({b}[{a}].{name});",
             f"this.{name}={a}=>{b}.{other}({a});", f'throw new Error("{name} {other} {self.word()}");',
             f'{a}.createElement("div",{{className:"{name}",onClick:{b}}},{c});', f"{a}=void 0==={b}.{name}?{number}:{c};",
         ])

@@ -34,8 +34,8 @@ def figures(samples: dict[str, list[Measured]], figure: Callable[[Measured], flo
 
 
 def markdown(rows: list[Row]) -> str:
-    head = [f"| work | unit | {' | '.join(PROXIES)} | ratio to the best peer (range) |", "|---|---|" + "--:|" * (len(PROXIES) + 1)]
-    return "\n".join(head + [line(row) for row in rows])
+    head = f"| work | unit | {' | '.join(PROXIES)} | ratio to the best peer (range) |"
+    return "\n".join([head, "|---|---|" + "--:|" * (len(PROXIES) + 1), *map(line, rows)])
 
 
 def line(row: Row) -> str:
