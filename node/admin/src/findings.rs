@@ -86,7 +86,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         state.clock.now(),
     ));
     findings.extend(models::key_findings(
-        &provider_keys,
+        &state.shared.models.keys.table(),
         &snapshot.policy,
         snapshot.here.region,
         state.peers.region.as_str(),
