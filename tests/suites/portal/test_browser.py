@@ -273,7 +273,7 @@ class InChromium(PortalCase):
         decide(admin, word)
         self.until_status(issue_key(other, wide, label=word), 200)
         self.change("PUT", f"{self.tenant}/domains/api.lamp-shop.test")
-        eventually("the last call is logged", lambda: any(word in row for row in admin.get("/calls").rows))
+        eventually("the last call is logged", lambda: any(word in " ".join(row) for row in admin.get("/calls").rows))
         return application, key
 
     def inspect(self, window: Window, name: str, path: str | None = None) -> None:
