@@ -8,6 +8,7 @@ use quinn::udp::{RecvMeta, UdpSocketState};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+use super::udp::register;
 use crate::os::{Native, Os};
 use crate::world::datagrams::{Datagram, DatagramSocket};
 
@@ -21,14 +22,9 @@ pub(super) struct BatchedSocket {
 
 impl BatchedSocket {
     /// Wraps a bound socket. Must be called on the runtime that will use it.
-    #[expect(deprecated, reason = "it is sound for a socket that is owned, and never replaced")]
     pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        Ok(Self {
-            address: socket.local_addr()?,
-            io: AsyncFd::with_interest(socket, Interest::READABLE)?,
-            state,
-        })
+        Ok(Self { address: socket.local_addr()?, io: register(socket, Interest::READABLE)?, state })
     }
 }
 

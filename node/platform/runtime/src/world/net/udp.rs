@@ -5,11 +5,12 @@
 
 use std::future::Future;
 use std::io::{self, ErrorKind, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -17,16 +18,17 @@ use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use rustix::io::Errno;
 use tokio::io::Interest;
-use tokio::net::UdpSocket;
+use tokio::io::unix::AsyncFd;
 
 mod outbox;
 
 use outbox::Outbox;
 
 /// A kernel socket.
-#[derive(Debug)]
+#[derive(derive_more::Debug)]
 pub(super) struct QuicSocket {
-    io: UdpSocket,
+    /// Registered only for reading. Otherwise, the kernel would wake the thread whenever a datagram has left.
+    io: AsyncFd<UdpSocket>,
     state: UdpSocketState,
     /// Sends batches of jumbo frames. Older kernels refuse one that exceeds the MTU with an error after which the
     /// library would never use ECN again.
@@ -40,15 +42,18 @@ pub(super) struct QuicSocket {
     has_unsent: AtomicBool,
     /// The task that receives also empties the outbox.
     receiver: AtomicWaker,
+    /// What that task waits for while the kernel has no room.
+    #[debug(skip)]
+    room: Mutex<Option<Writable>>,
 }
 
 impl QuicSocket {
     /// Wraps a bound socket. Must be called on the runtime that will use it.
-    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+    pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         let jumbo_state = UdpSocketState::new((&socket).into())?;
         Ok(Self {
-            io: UdpSocket::from_std(socket)?,
+            io: register(socket, Interest::READABLE)?,
             segments_max: AtomicUsize::new(state.max_gso_segments()),
             state,
             jumbo_state,
@@ -56,6 +61,7 @@ impl QuicSocket {
             outbox: Mutex::default(),
             has_unsent: AtomicBool::new(false),
             receiver: AtomicWaker::new(),
+            room: Mutex::default(),
         })
     }
 
@@ -65,11 +71,11 @@ impl QuicSocket {
         if transmit.destination.port() == 0 {
             return Ok(());
         }
-        let send = || match transmit.segment_size {
+        let sent = match transmit.segment_size {
             Some(segment_bytes) => self.send_batch(transmit, segment_bytes),
             None => self.state.send((&self.io).into(), transmit),
         };
-        self.io.try_io(Interest::WRITABLE, send).inspect_err(|error| {
+        sent.inspect_err(|error| {
             if error.kind() == ErrorKind::WouldBlock {
                 self.is_full.store(true, Ordering::Relaxed);
             }
@@ -102,10 +108,33 @@ impl QuicSocket {
         }
         if outbox.flush(|transmit| self.send(transmit)).is_ok() {
             self.has_unsent.store(false, Ordering::Relaxed);
-        } else if self.io.poll_send_ready(cx).is_ready() {
+        } else if self.poll_room(&mut self.room.lock(), cx).is_ready() {
             cx.waker().wake_by_ref();
         }
     }
+
+    /// Waits for room in the kernel's buffer, with a second descriptor that is registered only meanwhile.
+    fn poll_room(&self, waiting: &mut Option<Writable>, cx: &mut Context<'_>) -> Poll<()> {
+        let room = waiting.get_or_insert_with(|| {
+            let copy = self.io.get_ref().try_clone().and_then(|copy| register(copy, Interest::WRITABLE));
+            Box::pin(async move {
+                match copy {
+                    Ok(copy) => drop(copy.writable().await),
+                    // No descriptor is free.
+                    Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
+                }
+            })
+        });
+        ready!(room.as_mut().poll(cx));
+        *waiting = None;
+        Poll::Ready(())
+    }
+}
+
+/// Registers a socket with the runtime of this thread.
+#[expect(deprecated, reason = "it is sound for a socket that is owned, and never replaced")]
+pub(super) fn register(socket: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
+    AsyncFd::with_interest(socket, interest)
 }
 
 impl AsyncUdpSocket for QuicSocket {
@@ -139,22 +168,22 @@ impl AsyncUdpSocket for QuicSocket {
         // On macOS, the library fills only one buffer, however many datagrams have arrived.
         let buffers_max = buffers.len().min(RECEIVED_MAX.min(quinn::udp::BATCH_SIZE));
         loop {
-            ready!(self.io.poll_recv_ready(cx))?;
+            let mut readiness = ready!(self.io.poll_read_ready(cx))?;
             let mut received = 0;
-            let done = self.io.try_io(Interest::READABLE, || {
+            let done = readiness.try_io(|_| {
                 received = self.state.recv((&self.io).into(), &mut buffers[..buffers_max], meta)?;
                 // Fewer datagrams than buffers mean that no more have arrived. Reporting this here
                 // saves the call that would find nothing.
                 if received < buffers_max { Err(ErrorKind::WouldBlock.into()) } else { Ok(()) }
             });
-            if received > 0 || done.is_ok() {
+            if received > 0 || matches!(done, Ok(Ok(()))) {
                 return Poll::Ready(Ok(received));
             }
         }
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.io.local_addr()
+        self.io.get_ref().local_addr()
     }
 
     fn may_fragment(&self) -> bool {
@@ -178,22 +207,21 @@ struct SendRoom {
     waiting: Option<Writable>,
 }
 
-type Writable = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
+type Writable = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 impl UdpPoller for SendRoom {
     fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.socket.is_full.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
         }
-        let socket = Arc::clone(&self.socket);
-        let waiting = self.waiting.get_or_insert_with(|| Box::pin(async move { socket.io.writable().await }));
-        let writable = ready!(waiting.as_mut().poll(cx));
-        self.waiting = None;
-        self.socket.is_full.store(false, Ordering::Relaxed);
-        Poll::Ready(writable)
+        let Self { socket, waiting } = &mut *self;
+        ready!(socket.poll_room(waiting, cx));
+        socket.is_full.store(false, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
     }
 }
 
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of datagrams that are received with one call. Each can consist of many packets.
 const RECEIVED_MAX: usize = 8;
 const ETHERNET_PAYLOAD_BYTES_MAX: usize = 1_472;
@@ -206,7 +234,7 @@ mod tests {
     use super::*;
 
     fn socket() -> QuicSocket {
-        QuicSocket::new(std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).unwrap()
+        QuicSocket::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).unwrap()
     }
 
     /// Receives until `count` datagrams of one byte have arrived. Returns these bytes.
@@ -248,11 +276,23 @@ mod tests {
         assert!(poll_fn(|cx| Poll::Ready(nothing.as_mut().poll(cx))).await.is_pending());
     }
 
+    #[tokio::test]
+    async fn socket_that_was_full_becomes_writable_for_every_connection() {
+        let sender = Arc::new(socket());
+        let mut pollers = [(); 2].map(|()| Arc::clone(&sender).create_io_poller());
+        for _ in 0..2 {
+            sender.is_full.store(true, Ordering::Relaxed);
+            let [first, second] = &mut pollers;
+            let first = poll_fn(|cx| first.as_mut().poll_writable(cx));
+            tokio::try_join!(first, poll_fn(|cx| second.as_mut().poll_writable(cx))).unwrap();
+            assert!(!sender.is_full.load(Ordering::Relaxed));
+        }
+    }
+
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn batches_end_only_if_the_kernel_takes_their_datagrams_singly() {
         let (sender, receiver) = (socket(), socket());
-        sender.io.writable().await.unwrap();
         let segments_max = sender.max_transmit_segments();
         let destination = receiver.local_addr().unwrap();
         let batch =
