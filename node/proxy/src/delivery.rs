@@ -32,7 +32,9 @@ pub(crate) struct Delivery {
     pub(crate) grpc_status: Option<u8>,
     kind: BodyKind,
     end: Option<Result<(), Interruption>>,
-    /// Since when more of the body is awaited, if it is.
+    /// Whether more of the body is awaited.
+    is_silent: bool,
+    /// Since when, unless that no longer matters.
     silent_since: Option<Instant>,
     /// The sum of the earlier such waits.
     silences: Duration,
@@ -91,8 +93,12 @@ impl Delivery {
     /// Records one poll of the body.
     #[inline]
     pub(crate) fn observe(&mut self, polled: &PolledFrame) {
+        self.is_silent = polled.is_pending();
         let Poll::Ready(frame) = polled else {
-            self.silent_since.get_or_insert_with(Instant::now);
+            let is_old_stream = self.kind == BodyKind::Stream && self.silences >= STREAM_AGE_MIN;
+            if self.end.is_none() && !is_old_stream {
+                self.silent_since.get_or_insert_with(Instant::now);
+            }
             return;
         };
         if let Some(silence) = self.silent_since.take().map(|since| since.elapsed()) {
@@ -136,7 +142,7 @@ impl Delivery {
     pub(crate) fn is_working_stream(&self) -> bool {
         self.silences >= STREAM_AGE_MIN
             && self.kind != BodyKind::KnownLength
-            && self.silent_since.is_none()
+            && !self.is_silent
             && self.is_unconfirmed()
     }
 
@@ -161,7 +167,7 @@ impl Delivery {
 
     /// Returns the result for a backend, which has done its part if the client has left a body that was flowing.
     pub(crate) fn result_of_backend(&self, age: impl Fn() -> Duration) -> RequestResult {
-        let is_flowing = self.end.is_none() && (self.kind == BodyKind::Stream || self.silent_since.is_none());
+        let is_flowing = self.end.is_none() && (self.kind == BodyKind::Stream || !self.is_silent);
         match self.interruption(age) {
             Some(Interruption::Cancelled) if is_flowing => self.announced(),
             interruption => RequestResult::of(self.status, self.grpc_status, interruption),
