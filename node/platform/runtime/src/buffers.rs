@@ -26,7 +26,7 @@ pub fn give_back(mut buffer: BytesMut) {
     }
 }
 
-/// Calls `receive` with a buffer of 8 KiB that all connections share. The received bytes must be copied.
+/// Calls `receive` with a buffer of 32 KiB that all connections share. The received bytes must be copied.
 pub fn with_arrivals<T>(receive: impl FnOnce(&mut [u8]) -> T) -> T {
     ARRIVALS.with_borrow_mut(|arrivals| {
         if arrivals.is_empty() {
@@ -36,8 +36,8 @@ pub fn with_arrivals<T>(receive: impl FnOnce(&mut [u8]) -> T) -> T {
     })
 }
 
-/// The most that a connection without a buffer can receive at once.
-const ARRIVAL_BYTES_MAX: usize = 8 * 1024;
+/// The most that a connection without a buffer can receive at once. A longer head is copied, and parsed twice.
+const ARRIVAL_BYTES_MAX: usize = 32 * 1024;
 /// The number of unused buffers that are kept.
 const SPARE_MAX: usize = 64;
 /// Larger buffers are not kept.

@@ -42,8 +42,10 @@ struct ReceivedRequest {
 
 /// Why no further request is read from a connection.
 pub(super) enum End {
-    /// The client or this node has announced it, or the client has closed its sending side.
+    /// The client or this node has announced it.
     Close,
+    /// The client has closed its sending side instead of sending another request.
+    HungUp,
     /// The client has exceeded the deadline of this phase.
     Timeout(Phase),
     /// The client has sent a request that cannot be read.
@@ -72,12 +74,11 @@ impl<H: Handler> Server<H> {
         });
         loop {
             let served = match self.next_request(io, closed.as_mut()).await {
-                Ok(Some(mut received)) => {
+                Ok(mut received) => {
                     received.keep_alive &= !self.handler.sheds_connection(cordoned_since);
                     self.exchange(received, io, monitor, client).await
                 }
-                Ok(None) => return Some(End::Close),
-                Err(error) => return Some(End::Unreadable(error)),
+                Err(end) => return Some(end),
             };
             if let Err(end) = served {
                 return Some(end);
@@ -96,33 +97,33 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    /// Reads the head of the next request. Returns `None` if none comes before the client disconnects or
-    /// `closed`.
+    /// Reads the head of the next request. Fails if none comes before the client disconnects or `closed`.
     async fn next_request(
         &self,
         io: &ClientIo,
         mut closed: Pin<&mut impl Future<Output = ()>>,
-    ) -> Result<Option<ReceivedRequest>, MessageError> {
+    ) -> Result<ReceivedRequest, End> {
         let limits = self.limits.client;
         let mut reader = HeadReader::new(limits.header_bytes_max as usize);
         let head = poll_fn(|cx| {
             loop {
                 let read = |input: &[u8]| self.read_request(input);
-                let blame =
-                    |error, input: &[u8]| blame_target(error, input, limits.header_bytes_max as usize);
+                let blame = |error, input: &[u8]| {
+                    End::Unreadable(blame_target(error, input, limits.header_bytes_max as usize))
+                };
                 if let Some(head) =
                     io.parse(|input| reader.read(input, read).map_err(|error| blame(error, input)))?
                 {
-                    return Poll::Ready(Ok(Some(head)));
+                    return Poll::Ready(Ok(head));
                 }
                 // A head that arrives in one piece is read before anything is copied.
                 let read_first =
                     |arrived: &[u8]| reader.read_first(arrived, read).map_err(|error| blame(error, arrived));
                 match io.poll_receive_first(cx, read_first) {
-                    Poll::Ready(Ok(Arrival::Message(head))) => return Poll::Ready(head.map(Some)),
+                    Poll::Ready(Ok(Arrival::Message(head))) => return Poll::Ready(head),
                     Poll::Ready(Ok(Arrival::Part)) => {}
-                    Poll::Ready(Ok(Arrival::End) | Err(_)) => return Poll::Ready(Ok(None)),
-                    Poll::Pending => return closed.as_mut().poll(cx).map(|()| Ok(None)),
+                    Poll::Ready(Ok(Arrival::End) | Err(_)) => return Poll::Ready(Err(End::HungUp)),
+                    Poll::Pending => return closed.as_mut().poll(cx).map(|()| Err(End::Close)),
                 }
             }
         });

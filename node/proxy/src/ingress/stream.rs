@@ -1,14 +1,17 @@
 //! The byte stream of a client connection, with detection of the HTTP version and metering of frames.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::{Buf, BytesMut};
 use graticule_node_http::frame_meter::{Flood, FrameLimits, FrameMeter, PREFACE};
+use graticule_node_runtime::buffers;
 use graticule_node_runtime::world::{Stream, WriteTimeoutStream};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection_monitor::ConnectionMonitor;
 use super::informational::InformationalQueue;
@@ -29,20 +32,30 @@ pub(super) enum Version {
 
 /// The bytes that were read from a stream before the HTTP library read it.
 #[derive(Debug, Default)]
-pub(super) struct Opening {
-    bytes: [u8; PREFACE.len()],
-    /// The range of bytes that the HTTP library has not read yet.
-    from: usize,
-    to: usize,
+pub(super) struct Opening(BytesMut);
+
+impl Opening {
+    /// Adds all that has arrived, so that a request needs no second read. Returns the number of bytes.
+    fn poll_fill(
+        &mut self,
+        stream: &mut (impl AsyncRead + Unpin),
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        buffers::with_arrivals(|arrivals| {
+            let mut arrivals = ReadBuf::new(arrivals);
+            ready!(Pin::new(stream).poll_read(cx, &mut arrivals))?;
+            self.0.extend_from_slice(arrivals.filled());
+            Poll::Ready(Ok(arrivals.filled().len()))
+        })
+    }
 }
 
 /// Reads until the protocol is known. The caller must set a deadline.
 pub(super) async fn sniff(stream: &mut Stream) -> io::Result<(Version, Opening)> {
     let mut opening = Opening::default();
     loop {
-        let read = stream.read(&mut opening.bytes[opening.to..]).await?;
-        opening.to += read;
-        let seen = &opening.bytes[..opening.to];
+        let read = poll_fn(|cx| opening.poll_fill(stream, cx)).await?;
+        let seen = &opening.0[..opening.0.len().min(PREFACE.len())];
         if read == 0 || !PREFACE.starts_with(seen) {
             let version = if is_not_http(seen) { Version::Neither } else { Version::Http1 };
             return Ok((version, opening));
@@ -133,7 +146,7 @@ impl ClientStream {
 
     /// Returns whether bytes were taken from the stream that have not been read from this.
     pub(super) fn has_read_ahead(&self) -> bool {
-        self.opening.from != self.opening.to
+        !self.opening.0.is_empty()
     }
 
     pub(super) fn into_inner(self) -> Stream {
@@ -149,13 +162,17 @@ impl ClientStream {
     }
 
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Opening { bytes, from, to } = &mut self.opening;
-        if from == to {
+        let Opening(bytes) = &mut self.opening;
+        if bytes.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buffer);
         }
-        let again = (*to - *from).min(buffer.remaining());
-        buffer.put_slice(&bytes[*from..*from + again]);
-        *from += again;
+        let again = bytes.len().min(buffer.remaining());
+        buffer.put_slice(&bytes[..again]);
+        bytes.advance(again);
+        if bytes.is_empty() {
+            // An idle connection keeps no buffer.
+            self.opening = Opening::default();
+        }
         Poll::Ready(Ok(()))
     }
 
@@ -180,15 +197,10 @@ impl ClientStream {
         self.stream.poll_pause(limit, cx)
     }
 
-    /// Reads a few bytes ahead, unless some are waiting, to find the end of what the client sends.
+    /// Reads ahead, unless bytes are waiting, to find the end of what the client sends.
     pub(super) fn is_half_closed(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        let Opening { bytes, from, to } = &mut self.opening;
-        if !self.is_half_closed && from == to {
-            let mut buffer = ReadBuf::new(bytes);
-            let read = Pin::new(&mut self.stream).poll_read(cx, &mut buffer)?;
-            *from = 0;
-            *to = buffer.filled().len();
-            self.is_half_closed = read.is_ready() && *to == 0;
+        if !self.is_half_closed && !self.has_read_ahead() {
+            self.is_half_closed = self.opening.poll_fill(&mut self.stream, cx)? == Poll::Ready(0);
         }
         Ok(self.is_half_closed)
     }
@@ -267,7 +279,7 @@ impl AsyncWrite for ClientStream {
 #[cfg(test)]
 mod tests {
     use graticule_node_link::testing::run;
-    use tokio::io::AsyncWriteExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -285,7 +297,7 @@ mod tests {
         };
         let (detected, ()) = tokio::join!(sniff(&mut server), sending);
         let (version, opening) = detected.unwrap();
-        let mut all = opening.bytes[..opening.to].to_vec();
+        let mut all = opening.0.to_vec();
         server.read_to_end(&mut all).await.unwrap();
         (version, all)
     }

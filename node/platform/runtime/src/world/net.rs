@@ -101,6 +101,7 @@ impl Net for SystemNet {
 fn tcp_listener(address: SocketAddr, shared: bool) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
+    socket.set_tcp_nodelay(true)?;
     socket.set_reuse_port(shared)?;
     socket.bind(&address.into())?;
     socket.listen(ACCEPT_BACKLOG)?;
@@ -122,6 +123,8 @@ struct SystemListener {
     socket: TcpListener,
     address: SocketAddr,
     is_inherited: bool,
+    /// Whether connections have `TCP_NODELAY` from the listener. Those that have queued before it was set lack it.
+    passes_on_nodelay: bool,
     /// See [`InheritedSockets::register`].
     _registration: Option<Arc<std::net::TcpListener>>,
 }
@@ -134,16 +137,25 @@ impl SystemListener {
     ) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Native::limit_unsent_bytes(&socket, UNSENT_BYTES_MAX);
+        let passes_on_nodelay = socket.tcp_nodelay()?;
         let socket = TcpListener::from_std(socket.into())?;
-        Ok(Self { address: socket.local_addr()?, socket, is_inherited, _registration: registration })
+        Ok(Self {
+            address: socket.local_addr()?,
+            socket,
+            is_inherited,
+            passes_on_nodelay,
+            _registration: registration,
+        })
     }
 }
 
 impl Listener for SystemListener {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<IncomingConnection>> {
         self.socket.poll_accept(cx).map_ok(|(stream, peer)| {
-            // Without this option, the connection still works, but more slowly.
-            let _ = stream.set_nodelay(true);
+            if !self.passes_on_nodelay {
+                // Without this option, the connection still works, but more slowly.
+                let _ = stream.set_nodelay(true);
+            }
             // The library assumes that a new connection is readable, so a silent one would not stay parked. The
             // kernel's next events include data that has already arrived.
             let _ = stream.try_io(Interest::READABLE, || Err::<(), _>(ErrorKind::WouldBlock.into()));
@@ -342,6 +354,13 @@ mod tests {
     use super::*;
     use crate::task::local_runtime;
     use crate::world::World;
+
+    #[test]
+    fn accepted_connection_has_nodelay_from_its_listener() {
+        let listener = tcp_listener(([127, 0, 0, 1], 0).into(), true).unwrap();
+        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        assert!(listener.accept().unwrap().0.nodelay().unwrap());
+    }
 
     #[test]
     fn moved_connection_needs_its_first_runtime_no_longer() {

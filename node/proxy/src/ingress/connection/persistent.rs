@@ -142,7 +142,9 @@ impl<H: Handler> Session<H> {
                 return tracing::debug!(%error, "response broke off; resetting the connection");
             }
             End::Close if monitor.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
-            End::Close => LINGER_TIMEOUT,
+            // Nothing more can arrive. Only a client of TLS may wait for an answer to its `close_notify`.
+            End::HungUp if self.client.secured.is_none() => return,
+            End::Close | End::HungUp => LINGER_TIMEOUT,
         };
         linger(io, idle_max).await;
     }
