@@ -10,6 +10,7 @@ from pathlib import Path
 
 import examples
 import links
+import releases
 import tutorial
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -106,6 +107,7 @@ CHECKS = {
     "example": check_example,
     "examples": lambda: examples.check([ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]),
     "keys": check_keys,
+    "releases": lambda: releases.check(ROOT),
     "terraform": check_terraform,
     "tutorial": lambda: tutorial.check(ROOT / "docs/tutorial.md"),
 }
