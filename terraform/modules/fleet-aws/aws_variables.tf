@@ -19,13 +19,15 @@ variable "dns" {
 }
 
 variable "instance_profile" {
-  description = "The name of an IAM instance profile for the machines on AWS."
+  description = "The name of an IAM instance profile for the machines on AWS. See docs/reference/terraform.md#aws."
   type        = string
   default     = null
 }
 
 variable "https_health_checks" {
-  description = "Whether load balancers on AWS check port 443 with TLS, instead of port 80."
+  description = <<-TEXT
+    Whether load balancers on AWS check port 443 with TLS, instead of port 80. See docs/reference/terraform.md#aws.
+  TEXT
   type        = bool
   default     = false
   nullable    = false

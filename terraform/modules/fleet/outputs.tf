@@ -1,5 +1,5 @@
 output "ingress_name" {
-  description = "The DNS name of the fleet, or null without dns."
+  description = "The fleet's name in Route 53, or null without `dns`."
   value       = local.dns_name
 }
 
@@ -30,24 +30,31 @@ output "machines" {
 }
 
 output "networks" {
-  description = "The private network of each region, with its subnets and security groups or firewall, for backends."
+  description = <<-TEXT
+    The private network of each region, for backends. Each entry has `id` and `cidr`. On AWS, it also has `subnet_ids`,
+    `security_group_id`, `mesh_security_group_id` and `route_table_id`, and on Hetzner `subnet_id` and `firewall_id`. In an
+    existing VPC, `cidr` and `route_table_id` are null.
+  TEXT
   value       = { for name, region in local.infrastructure : name => region.network }
 }
 
 output "load_balancers" {
-  description = "The load balancer of each region that has one: its address, and its ARNs and security group or its id."
+  description = <<-TEXT
+    The load balancer of each region that has one, with its `address`. On AWS, an entry also has `arn`, `arn_suffix`,
+    `zone_id`, `target_group_arns` and `security_group_id`, and on Hetzner `id`.
+  TEXT
   value       = { for name, region in local.regions : name => local.infrastructure[name].load_balancer if region.load_balancer }
 }
 
 output "addresses" {
-  description = "The public and the private IPv4 address of each node."
+  description = "The `public` and the `private` IPv4 address of each node."
   value = {
     for name, node in local.nodes : name => { public = local.addresses[name], private = local.infrastructure[node.region].private_addresses[name] }
   }
 }
 
 output "metrics_targets" {
-  description = "The public ADDRESS:PORT of each node's metrics listener; empty without `metrics`."
+  description = "The public ADDRESS:PORT of each node's metrics listener, for Prometheus to scrape; empty without `metrics`."
   value       = { for name, address in local.addresses : name => "${address}:${local.metrics.port}" if local.metrics != null }
 }
 

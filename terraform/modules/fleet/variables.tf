@@ -1,7 +1,7 @@
 # The inputs that fleet, fleet-aws and fleet-hetzner have in common. attributes.tf describes the objects among them.
 
 variable "mesh" {
-  description = "The name of the mesh, as in the certificate of its authority."
+  description = "The name of the mesh, which you gave to `graticule ca init`. It cannot be changed."
   type        = string
 
   validation {
@@ -12,11 +12,18 @@ variable "mesh" {
 
 variable "regions" {
   description = <<-TEXT
-    The whole fleet, by the name of each region. `cloud` is aws or hetzner, and only the module fleet needs it. `location`
-    is the cloud's name of the region, and `size` the machine type of new nodes. The nodes are named REGION-1 to
-    REGION-COUNT. `network` is 10.74.0.0/16 by default; regions can be peered only if theirs differ. `zones` and `vpc`, an
-    existing VPC with public subnets, apply to AWS only, and `load_balancer_type` to Hetzner. `http3` replaces the
-    input of that name for one region.
+    The whole fleet, by the name of each region.
+
+    - `location` is the cloud's name for the region.
+    - `country`, `latitude`, `longitude` and `labels` are as in fleet.toml; see docs/reference/fleet.md.
+    - `cloud` is `aws` or `hetzner`. Only the module `fleet` needs it.
+    - `count` is the number of nodes, from 1 to 10. They are named REGION-1 to REGION-COUNT.
+    - `size` is the machine type of new nodes, by default `t3.small` on AWS and `ccx13` on Hetzner.
+    - `network` is 10.74.0.0/16 by default. Regions can be peered only if their networks differ.
+    - `load_balancer = false` lets clients connect directly to the nodes.
+    - `load_balancer_type` applies only to Hetzner, and limits the number of connections. The default is `lb11`.
+    - `zones` and `vpc`, an existing VPC with public subnets, apply only to AWS; see docs/reference/terraform.md#aws.
+    - `http3` replaces the input of that name for one region.
   TEXT
   type        = any
 
@@ -78,9 +85,10 @@ variable "architecture" {
 variable "certificates" {
   description = <<-TEXT
     `authority` is a directory from `graticule ca init`. For another CA, it contains only ca.pem, and `issue_command` writes
-    the files $CERTIFICATE and $KEY for $URI. `generate` creates an authority in the Terraform state instead.
-    `also_trusted` lists further authorities as PEM, and `renewal_url` is that of a step-ca. Every `renewal_hours`, the
-    plan contains a rollout that renews certificates: by default 168, or 12 with `issue_command`.
+    the files `$CERTIFICATE` and `$KEY` for `$URI`. `generate` creates an authority in the Terraform state instead.
+    `also_trusted` lists further authorities as PEM, and `renewal_url` is that of a step-ca. Every `renewal_hours`, the plan
+    contains a rollout that renews certificates: by default 168, or 12 with `issue_command`. See
+    docs/reference/terraform.md#keys.
   TEXT
   type        = any
 
@@ -96,7 +104,10 @@ variable "certificates" {
 }
 
 variable "signing" {
-  description = "The file of the key that signs documents, and the public keys of all root signers, from `graticule signer new`."
+  description = <<-TEXT
+    `key_file` is the file of the key that signs documents, from `graticule signer new`. `root_keys` lists the public keys of
+    all root signers, which the nodes trust.
+  TEXT
   type = object({
     key_file  = string
     root_keys = list(string)
@@ -105,8 +116,9 @@ variable "signing" {
 
 variable "documents" {
   description = <<-TEXT
-    Texts of documents by path, such as tenants/acme.toml, in addition to documents_directory. The state contains them.
-    If both are null, Terraform publishes only fleet.toml, and leaves tenants to `graticule apply`.
+    Texts of documents by path, such as tenants/acme.toml, in addition to documents_directory. The state contains them. If
+    both are null, Terraform publishes only fleet.toml, and leaves tenants to `graticule apply`. See
+    docs/reference/terraform.md#documents.
   TEXT
   type        = map(string)
   default     = null
@@ -119,7 +131,10 @@ variable "documents_directory" {
 }
 
 variable "overwrite_documents" {
-  description = "Discards changes made outside Terraform: the path of each document, with the version that the plan has named."
+  description = <<-TEXT
+    Discards changes made outside Terraform: the path of each document, with the version that the plan has named. See
+    docs/reference/terraform.md#changes-outside-terraform.
+  TEXT
   type        = map(number)
   default     = {}
   nullable    = false
@@ -135,7 +150,8 @@ variable "fleet_settings" {
 variable "node_settings" {
   description = <<-TEXT
     Further settings for node.toml of all nodes. An object, such as { mesh = { open_timeout = "1s" } }, is merged into the
-    generated tables key by key. A string of TOML is appended, so it can only add tables, such as [limits].
+    generated tables key by key. A string of TOML is appended, so it can only add tables, such as [limits]. See
+    docs/reference/terraform.md#settings.
   TEXT
   type        = any
   default     = ""
@@ -155,7 +171,8 @@ variable "node_settings" {
 variable "ingress_certificates" {
   description = <<-TEXT
     A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or fullchain.pem and
-    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS.
+    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS. See
+    docs/reference/terraform.md#certificates-for-clients.
   TEXT
   type        = string
   default     = null
@@ -164,7 +181,8 @@ variable "ingress_certificates" {
 variable "http3" {
   description = <<-TEXT
     Whether nodes also serve HTTP/3, on UDP port 443. It needs HTTPS. Regions behind a load balancer of Hetzner stay on TCP.
-    Behind one of AWS, a change interrupts port 443, so change running regions one at a time.
+    Behind one of AWS, a change interrupts port 443, so change running regions one at a time. See
+    docs/reference/terraform.md#http3.
   TEXT
   type        = bool
   default     = false
@@ -177,7 +195,10 @@ variable "http3" {
 }
 
 variable "tcp_ports" {
-  description = "The ports for tenants with mode = \"tcp\". Nodes listen on them, and firewalls and load balancers open them to everyone."
+  description = <<-TEXT
+    The ports for tenants with mode = "tcp". Nodes listen on them, and firewalls and load balancers open them to everyone. See
+    docs/reference/terraform.md#tcp-services.
+  TEXT
   type        = set(number)
   default     = []
   nullable    = false
@@ -194,6 +215,7 @@ variable "ingress_certificate_regions" {
   description = <<-TEXT
     The only regions whose nodes get a pair of ingress_certificates, by the name of the pair, such as
     { shop = ["eu-central"] }. It is removed from other nodes. Pairs without an entry go where their tenants may be.
+    See docs/reference/terraform.md#keys-in-some-regions-only.
   TEXT
   type        = map(set(string))
   default     = {}
@@ -204,7 +226,7 @@ variable "acme" {
   description = <<-TEXT
     Lets nodes obtain certificates for the hosts of tenants, accepts the terms of the CA, and enables HTTPS on port 443.
     `authorities` are tried in order; the default is Let's Encrypt. `ca` and `eab.key_file` are paths on the node, such as
-    "files/NAME" for one of the rollout's `files`.
+    "files/NAME" for one of `files`. See docs/reference/terraform.md#https.
   TEXT
   type        = any
   default     = null
@@ -212,8 +234,9 @@ variable "acme" {
 
 variable "name_servers" {
   description = <<-TEXT
-    Lets the fleet answer DNS queries for TENANT.ZONE itself. `nodes` has the node of each name server by its host name,
-    such as { "ns1.example.net" = "eu-central-1" }. Create the records of the output `delegation` at your DNS provider.
+    Lets the fleet answer DNS queries for TENANT.ZONE itself. `nodes` has the node of each name server by its host name, such
+    as { "ns1.example.net" = "eu-central-1" }. Create the records of the output `delegation` at your DNS provider. See
+    docs/reference/terraform.md#name-servers.
   TEXT
   type        = object({ zone = string, nodes = map(string) })
   default     = null
@@ -256,7 +279,8 @@ variable "drain_delay_seconds" {
 variable "health" {
   description = <<-TEXT
     How long a restarted node may take to become healthy (`timeout_seconds`), how long it must stay so before the next one
-    restarts (`soak_seconds`), and a shell `command` that must then succeed. The command gets NODE, REGION and GRATICULE_ADMIN.
+    restarts (`soak_seconds`), and a shell `command` that must then succeed. The command gets NODE, REGION and
+    GRATICULE_ADMIN. See docs/reference/terraform.md#health-checks.
   TEXT
   type        = any
   default     = {}
@@ -285,7 +309,7 @@ variable "tags" {
 }
 
 variable "metrics" {
-  description = "Enables a listener with only /metrics on each node, and opens it to these IPv4 networks."
+  description = "Enables a listener with only /metrics at `port` of each node, and opens it to the IPv4 `networks`."
   type        = any
   default     = null
 
@@ -297,8 +321,9 @@ variable "metrics" {
 
 variable "tenant_api" {
   description = <<-TEXT
-    Serves only the tenant API over HTTPS at `port` of each node, and opens that to the IPv4 `networks`. `token_file` is a file on
-    this machine with your app's token, which gets the name `tenant-api` and the role `tenants`.
+    Serves only the tenant API over HTTPS at `port` of each node, and opens that to the IPv4 `networks`. `token_file` is a
+    file on this machine with your app's token, which gets the name `tenant-api` and the role `tenants`. See
+    docs/guides/terraform.md#sign-up-customers.
   TEXT
   type        = any
   default     = null
@@ -333,14 +358,21 @@ variable "access_log" {
 }
 
 variable "waf" {
-  description = "Whether each machine runs the engine of the web application firewall, which tenants with `waf` need."
+  description = <<-TEXT
+    Whether each machine runs the engine of the web application firewall, which tenants with `waf` need. See
+    docs/guides/waf.md.
+  TEXT
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "admin_tokens" {
-  description = "A list of tokens for the admin API, as `graticule token` prints them: `name`, `role`, `sha256`, and optionally `tenants` and `owner`. Without any, each node makes one that only its user and root can read."
+  description = <<-TEXT
+    A list of tokens for the admin API, as `graticule token` prints them: `name`, `role`, `sha256`, and optionally `tenants`
+    and `owner`. Without any, each node makes one that only its user and root can read. See
+    docs/reference/terraform.md#ssh-keys-and-admin-tokens.
+  TEXT
   type        = any
   default     = []
   nullable    = false
@@ -358,7 +390,10 @@ variable "admin_token_file" {
 }
 
 variable "files" {
-  description = "Further files on this machine by NAME, such as geo databases. node_settings refers to them as \"files/NAME\"."
+  description = <<-TEXT
+    Further files on this machine by NAME, such as geo databases. node_settings refers to them as "files/NAME". See
+    docs/reference/terraform.md#further-files.
+  TEXT
   type        = map(string)
   default     = {}
   nullable    = false
@@ -383,8 +418,8 @@ variable "allow_empty_documents" {
 
 variable "usage" {
   description = <<-TEXT
-    The `directory` on this machine to which usage records are exported before a node is removed; by default
-    .graticule/usage. With `accept_loss`, a node is removed even if that fails.
+    The `directory` on this machine to which usage records are exported before a node is removed; by default .graticule/usage.
+    With `accept_loss`, a node is removed even if that fails. See docs/reference/terraform.md#removing-a-node.
   TEXT
   type        = any
   default     = {}
@@ -392,7 +427,10 @@ variable "usage" {
 }
 
 variable "drained_regions" {
-  description = "The regions whose nodes are drained and kept stopped. They start when their region is taken off this list."
+  description = <<-TEXT
+    The regions whose nodes are drained and kept stopped. They start when their region is taken off this list. See
+    docs/reference/terraform.md#drained-and-unreachable-nodes.
+  TEXT
   type        = set(string)
   default     = []
   nullable    = false
@@ -407,8 +445,18 @@ variable "unreachable_nodes" {
 
 variable "archives" {
   description = <<-TEXT
-    The archive of each region, with the keys of [archive] in node.toml. `secret_file`, `credentials_file` and `ca_file` are
-    paths on this machine, and go only to that region. On AWS, `create = true` creates the bucket and a role for the nodes.
+    The archive of each region, by the name of the region. The three files are on this machine, and go only to that region.
+
+    - `url` is `s3://BUCKET` with an optional prefix, or a directory that you mount on all of the region's machines.
+    - `secret_file` has the region's secret, from `openssl rand -hex 32`. Back it up.
+    - `create = true` creates the bucket and a role for the nodes. It works only for regions on AWS.
+    - `region` is the bucket's region. On AWS, the default is the region's `location`.
+    - `endpoint` names another S3 service, and `ca_file` has its CA.
+    - `credentials_file` has an access key. Without it, nodes use the machine's role.
+    - `save_interval`, `snapshot_interval` and `snapshot_retention` are as in node.toml; see
+      docs/reference/node-configuration.md#archive.
+
+    See docs/reference/terraform.md#archives.
   TEXT
   type        = any
   default     = {}
