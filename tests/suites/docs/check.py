@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 import examples
+import generated
 import links
 import tutorial
 
@@ -22,30 +23,6 @@ TEMPLATE_VALUES = {
     "region.port": "3000",
     "jsonencode(backends)": '["10.1.0.11:3000"]',
 }
-
-
-def check_commands():
-    """The reference has a row for each command of `--help`, and for no other."""
-    page = (REFERENCE / "commands.md").read_text()
-    documented = set(re.findall(r"^\| `(graticule(?:-sim)?(?: [a-z][a-z-]*)+)", page, re.MULTILINE))
-    existing = {*commands(["graticule"]), *commands(["graticule-sim"])}
-    for command in sorted(existing - documented):
-        yield f"docs/reference/commands.md lacks `{command}`"
-    # `--help` need not list aliases.
-    for command in sorted(documented - existing):
-        if run([*command.split(), "--help"]).returncode != 0:
-            yield f"docs/reference/commands.md has `{command}`, which does not exist"
-
-
-def commands(command):
-    """Yields the commands below `command` that run without a further subcommand."""
-    text = run([*command, "--help"]).stdout
-    if re.search(r"^Usage: .*$", text, re.MULTILINE)[0].split()[-1] != "<COMMAND>":
-        yield " ".join(command)
-    listing = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
-    for name in re.findall(r"^  (\S+)", listing, re.MULTILINE):
-        if name != "help":
-            yield from commands([*command, name])
 
 
 def check_example():
@@ -102,7 +79,7 @@ def run(command):
 
 CHECKS = {
     "links": lambda: links.check(ROOT),
-    "commands": check_commands,
+    "generated": generated.check,
     "example": check_example,
     "examples": lambda: examples.check([ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]),
     "keys": check_keys,
