@@ -39,7 +39,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("To", format!("{} in {}, at {}", tunnel.node, tunnel.region, tunnel.address))
             .field("Condition", &tunnel.condition)
             .optional("Reason", tunnel.reason.as_ref())
-            .marked(path_label, tunnel.path_shown().unwrap_or_default(), path_level)
+            .marked(path_label, tunnel.detour_shown().unwrap_or_default(), path_level)
             .marked("Blocked ports", joined(&tunnel.unreachable_ports), ports_level)
             .optional("Round trip", tunnel.rtt_ms.map(|rtt_ms| format!("{rtt_ms:.1} ms")))
             .optional("Probes lost", tunnel.loss.map(|loss| format!("{:.0} %", loss * 100.0)))
@@ -65,7 +65,7 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
     // Requests have far more packets than probes, and show the loss more exactly.
     let loss =
         traffic.map(|traffic| traffic.loss).or(tunnel.loss).filter(|_| tunnel.condition != "unreachable");
-    let path = tunnel.path_shown();
+    let path = tunnel.detour_shown();
     let cause =
         tunnel.reason.as_deref().or(path.as_deref()).or(traffic.map(|traffic| traffic.limit.as_str()));
     let cells = vec![

@@ -350,7 +350,7 @@ impl Tunnel {
     }
 
     /// Describes an unusual path for people: `via ap-1; the direct path is broken`, or `dials out only, from ADDRESS`.
-    pub fn path_shown(&self) -> Option<String> {
+    pub fn detour_shown(&self) -> Option<String> {
         match &self.via {
             Some(via) if self.avoids_fault() => {
                 Some(format!("via {via}; the direct path is {}", self.detour_cause.as_ref()?))

@@ -133,7 +133,7 @@ fn nodes(status: &Status) -> String {
             node.fleet_version.to_string(),
             node.policy_digest.chars().take(DIGEST_CHARS).collect(),
             tunnel
-                .and_then(|tunnel| tunnel.reason.clone().or_else(|| tunnel.path_shown()))
+                .and_then(|tunnel| tunnel.reason.clone().or_else(|| tunnel.detour_shown()))
                 .or_else(|| node.dial_only.then(|| "dials out only".to_owned()))
                 .unwrap_or_default(),
         ]
