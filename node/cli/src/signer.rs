@@ -22,7 +22,7 @@ enum SignerCommand {
         /// The file to write; keep it off the nodes, unless it is for the tenant API
         file: PathBuf,
     },
-    /// Copy a private key of release 0.2.0 to a file that OpenSSL and other programs can read
+    /// Copy a private key that OpenSSL cannot read to a file that it and other programs can read
     Convert {
         /// The file with the private key
         file: PathBuf,
