@@ -42,15 +42,21 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     if !options.repair {
         retry(SETUP_TIME_MAX, async || set_up(&settings, &store).await).await?;
         tracing::info!("the release is set up");
-    } else if let Err(error) = retry(REPAIR_TIME_MAX, async || repair::attempt(&settings, &store).await).await
-    {
-        store.announce(&settings.cluster.name, "RepairNeeded", &format!("{error:#}")).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut has_warned = false;
+    let attempt = async || repair::attempt(&settings, &store, &mut has_warned).await;
+    if let Err(error) = retry(REPAIR_TIME_MAX, attempt).await {
+        store.announce(&settings.cluster.name, repair::NEEDED, &format!("{error:#}")).await?;
         return Err(error);
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn retry(time_max: Duration, attempt: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn retry(
+    time_max: Duration,
+    mut attempt: impl AsyncFnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + time_max;
     let mut logged = String::new();
     while let Err(error) = attempt().await {

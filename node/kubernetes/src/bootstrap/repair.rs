@@ -56,7 +56,8 @@ enum Obstacle {
     AwaitsRestore,
 }
 
-pub(super) async fn attempt(settings: &Settings, store: &Store) -> anyhow::Result<()> {
+/// `has_warned` says whether an earlier attempt of this Job has written the Event about a kept claim.
+pub(super) async fn attempt(settings: &Settings, store: &Store, has_warned: &mut bool) -> anyhow::Result<()> {
     let program = Program::new()?;
     let fleet = Fleet::new(settings, store, &program).await?;
     let claims = store.claims(&settings.cluster).await?;
@@ -74,6 +75,10 @@ pub(super) async fn attempt(settings: &Settings, store: &Store) -> anyhow::Resul
     }
     // Without a record, the setup Job is still at work.
     let Some(record) = Record::read(settings, store).await? else { return Ok(()) };
+    if !*has_warned && let Some(obstacle) = kept_claim(settings, &pods) {
+        store.announce(&settings.cluster.name, NEEDED, &obstacle.to_string()).await?;
+        *has_warned = true;
+    }
     let done = match decide(settings, &record, &pods).map_err(Obstacle::into_error)? {
         Repair::Recover(pod) => {
             fleet.sign(pod, "recovering the history", &["history", "recover", "--others-are-gone"]).await?;
@@ -92,6 +97,17 @@ pub(super) async fn attempt(settings: &Settings, store: &Store) -> anyhow::Resul
     store.announce(&settings.cluster.name, "Repaired", &done).await?;
     // The next attempt finds a leader, and records the new claims.
     anyhow::bail!("waiting for the repaired history")
+}
+
+/// Returns the obstacle if all pods are empty, and a claim is left from a higher `replicas`.
+///
+/// Nothing is served then, and no pod is about to return, so the operator must not wait for the Job's last attempt.
+fn kept_claim(settings: &Settings, pods: &[Pod]) -> Option<Obstacle> {
+    let names = settings.cluster.pods();
+    let is_empty = |pod: &Pod| pod.history.as_ref().is_some_and(|history| history.index == 0);
+    let are_all_empty = pods.iter().filter(|pod| names.contains(&pod.name)).all(is_empty);
+    let silent = pods.iter().find(|pod| pod.history.is_none())?;
+    are_all_empty.then(|| Obstacle::Silent(silent.name.clone()))
 }
 
 /// Selects the repair for `pods`, of which none has a leader.
@@ -145,6 +161,8 @@ impl Obstacle {
     }
 }
 
+/// The reason of the Event that names an obstacle.
+pub(super) const NEEDED: &str = "RepairNeeded";
 const BY_HAND: &str = "run `graticule history recover` if a pod has a copy, `graticule snapshot restore` if you have a backup, \
     or else `helm upgrade`, which begins a new history";
 

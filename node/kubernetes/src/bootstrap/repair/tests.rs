@@ -55,6 +55,14 @@ fn history_is_repaired_only_if_its_copies_are_provably_lost() {
 }
 
 #[test]
+fn kept_claim_is_reported_at_once_only_if_all_pods_are_empty() {
+    assert_eq!(kept_claim(&settings(), &pods("eees")), Some(Obstacle::Silent("n-3".to_owned())));
+    for letters in ["eee", "ees", "eess", "vvvs", "eeev"] {
+        assert_eq!(kept_claim(&settings(), &pods(letters)), None, "{letters}");
+    }
+}
+
+#[test]
 fn newest_copy_is_continued_unless_the_histories_differ() {
     let mut pods = pods("vcc");
     pods[2].history.as_mut().unwrap().index = 10;
