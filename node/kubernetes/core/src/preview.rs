@@ -15,7 +15,7 @@ use crate::dry_run;
 use crate::gateway_api::{GROUP, Route};
 use crate::ingress::{DIFFERENT, NOT_SERVED, class_of, differences};
 use crate::model::{Kind, Name, Table};
-use crate::nginx::{NginxConfig, Support};
+use crate::nginx::{NginxConfig, Support, annotation, flag};
 use crate::report::{CONTESTED, Details, Key, Objection, Report};
 use crate::resources::Resources;
 use crate::salvage::Salvage;
@@ -64,6 +64,12 @@ impl Preview {
         }
         for tenant in translation.tenants.values() {
             preview.add_refusals(tenant);
+        }
+        if resources.ingresses.values().any(asks_for_firewall) {
+            preview.remarks.insert(
+                "ModSecurity needs a firewall engine: set the chart's `waf.enabled`, or paths that block get 503."
+                    .to_owned(),
+            );
         }
         if !resources.ingresses.is_empty() {
             preview.compare_with_nginx(&resources, &settings, config_map.as_ref());
@@ -248,6 +254,12 @@ fn with_assumed_users(mut document: Table) -> Table {
         }
     }
     document
+}
+
+fn asks_for_firewall(ingress: &Ingress) -> bool {
+    let is_set = |name: &str| annotation(&ingress.metadata, name).and_then(flag);
+    let has_snippet = annotation(&ingress.metadata, "modsecurity-snippet").is_some();
+    is_set("enable-modsecurity").unwrap_or(has_snippet || is_set("enable-owasp-core-rules") == Some(true))
 }
 
 fn is_of_nginx(config_map: &ObjectMeta) -> bool {

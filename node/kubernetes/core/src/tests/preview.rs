@@ -43,6 +43,21 @@ fn ingress_is_the_same_only_with_the_configuration_of_nginx() {
 }
 
 #[test]
+fn modsecurity_gets_a_remark_about_the_engine() {
+    for (name, value, expected) in [
+        ("enable-owasp-core-rules", "true", true),
+        ("modsecurity-snippet", "SecRuleEngine On", true),
+        ("enable-modsecurity", "false", false),
+    ] {
+        let mut cluster = files(None);
+        cluster.add(Kind::Ingress, "shop/a", ingress("a.test", &["/"], &[(name, value)]));
+        let Cluster { resources, settings, .. } = cluster;
+        let preview = Preview::of(PreviewInput { resources, settings, ..PreviewInput::default() });
+        assert_eq!(preview.remarks.iter().any(|remark| remark.contains("`waf.enabled`")), expected, "{name}");
+    }
+}
+
+#[test]
 fn annotation_that_nginx_ignores_is_no_finding() {
     for (class, key, expected) in [
         ("nginx", "nginx.ingress.kubernetes.io/secure-backends", ""),
