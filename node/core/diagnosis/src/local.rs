@@ -336,7 +336,10 @@ pub fn firewall(node: &str, region: &str, faults: &[String], mut tenants: Vec<St
         (true, false) => format!("a firewall engine of {node} is down"),
         (false, _) => format!("{node} has no usable firewall engine"),
     };
-    let cause = faults.first().map_or("node.toml has no `waf.engines`", String::as_str).to_owned();
+    let cause = faults
+        .first()
+        .map_or("node.toml has no `waf.engines`; with Helm, set `waf.enabled`", String::as_str)
+        .to_owned();
     let severity = Severity::critical_if(!tenants.is_empty());
     tenants.truncate(NAMES_MAX);
     Some(Finding {

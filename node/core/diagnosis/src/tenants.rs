@@ -135,25 +135,28 @@ impl TenantReports<'_> {
         let share = self.share(|recent| recent.errors.into())?;
         let has_risen =
             self.usual(|usual| usual.error_share).is_some_and(|usual| has_more_errors(share, usual));
-        (share >= FAILED_SHARE_MIN || has_risen).then(|| self.failure(share))
+        (share >= FAILED_SHARE_MIN || has_risen)
+            .then(|| self.failure(share, "5xx from its backends or fixed responses"))
     }
 
     /// Judges the reports of many tenants, none of which has enough requests alone.
     fn failing_together(&self) -> Option<Symptom> {
         let share =
             self.sum(|recent| recent.errors) as f64 / self.sum(|recent| recent.received).max(1) as f64;
-        let symptom = (share >= FAILED_SHARE_MIN).then(|| self.failure(share))?;
+        // Nodes do not report the refusals of unlisted tenants, so the source of these errors can be unknown.
+        let symptom = (share >= FAILED_SHARE_MIN).then(|| self.failure(share, "5xx"))?;
         Some(Symptom { cause: format!("{}, counted over all quiet tenants", symptom.cause), ..symptom })
     }
 
-    fn failure(&self, share: f64) -> Symptom {
+    /// `otherwise` describes the 5xx that no refusal explains.
+    fn failure(&self, share: f64, otherwise: &str) -> Symptom {
         // Nodes of earlier releases report no results, and only 5xx.
         let most = RequestResult::FAILURES.into_iter().rev().max_by_key(|result| self.failures(*result));
         let mut cause = match most {
             Some(RequestResult::GrpcError) => format!("{} get gRPC errors", percent(share)),
             Some(RequestResult::Broken) => format!("{} get bodies that break off", percent(share)),
             Some(RequestResult::TimedOut) => format!("{} time out at their clients", percent(share)),
-            _ => self.cause(share, |reason| reason.row().status >= 500, "5xx from its backends"),
+            _ => self.cause(share, |reason| reason.row().status >= 500, otherwise),
         };
         // All calls of gRPC are POST requests, as are all requests of some other tenants.
         if share < 0.9 && most != Some(RequestResult::GrpcError) && self.fails_only_writes() {

@@ -210,7 +210,7 @@ fn tenants_are_named_by_how_their_requests_fail_worst_first() {
     let severities: Vec<_> = problems.iter().map(|problem| problem.severity.as_str()).collect();
     assert_eq!(severities, ["critical", "warning", "notice", "notice", "notice"]);
     let causes = [
-        "100 % get 5xx from its backends",
+        "100 % get 5xx from its backends or fixed responses",
         "100 % get 4xx",
         "100 % get 401 consumer-expired",
         "100 % get 403",
@@ -315,7 +315,10 @@ fn writes_that_fail_in_all_regions_are_one_problem_with_their_endpoints() {
     let details: Vec<_> = problem.details().take(2).collect();
     assert_eq!(
         details,
-        ["failing: POST /orders", "tenant shop is failing: 20 % get 5xx from its backends; only writes fail"]
+        [
+            "failing: POST /orders",
+            "tenant shop is failing: 20 % get 5xx from its backends or fixed responses; only writes fail"
+        ]
     );
 
     loads.push(failing("eu-1", "GET /secret"));
