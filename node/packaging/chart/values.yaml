@@ -227,7 +227,7 @@ waf:
       memory: 128Mi
 
 # More of node.toml, such as {log: {format: json}}. These settings take precedence over those of the chart, and ports
-# and probes follow them. Helm refuses those that cannot.
+# and probes follow them. Helm refuses those that cannot. A null removes your key, so its default applies again.
 settings: {}
 
 persistence:

@@ -173,6 +173,7 @@ class Chart(Guided):
             ({"hostNetwork": True, "hostPort": {"enabled": True}}, "exclude each other"),
             ({"documents": {"configMap": ""}}, "nodes need documents"),
             ({"region": "a" * 50}, "set fullnameOverride"),
+            ({"settings": {"ingress": {"trusted": [None]}}}, "cannot contain null"),
             ({"settings": {"name": "a"}}, "the same in all pods"),
             ({"settings": {"mesh": {"advertise": "10.0.0.1:7400"}}}, "the same in all pods"),
             ({"settings": {"mesh": {"seeds": []}}, "mesh": {"seeds": ["a:1"]}}, "exclude each other"),
@@ -208,6 +209,26 @@ class Chart(Guided):
         controller = {"enabled": True, "plans": {"eu": {"residency": {"allow": ["set:EU"]}}}}
         self.assertIn("set:EU", render({"controller": controller | {"fleet": {"sets": {"EU": ["DE"]}}}}))
         self.assertIn("set:EU", render({"controller": controller}, "--is-upgrade"))
+
+    def test_null_removes_a_key_at_every_depth(self) -> None:
+        def values(**keys: None) -> dict[str, object]:
+            plans = {"default": {"residency": {"allow": ["any"]} | keys}} | keys
+            controller = {"enabled": True, "plans": plans, "fleet": {"sets": keys}, "nginxDefaults": keys, "poolDefaults": keys}
+            return {"controller": controller, "settings": {"log": keys, "admin": {"tokens": [{"name": "a"} | keys]}} | keys}
+
+        self.assertEqual(render(values(typo=None)), render(values()))
+        self.assertEqual(render({"settings": {"acme": None, "workers": None, "mesh": {"listen": None}}}), render({}))
+
+    def test_notes_warn_of_an_address_that_clients_cannot_reach(self) -> None:
+        install = ("helm", "install", "other", CHART, "--dry-run=client", "--set=region=eu,controller.enabled=true")
+        for values, warns in (
+            ("hostPort.enabled=true,service.type=ClusterIP", True),
+            ("hostNetwork=true,service.type=ClusterIP", True),
+            ("hostPort.enabled=true,service.type=ClusterIP,controller.publishAddresses={192.0.2.1}", False),
+            ("hostNetwork=true", False),
+            ("service.type=ClusterIP", False),
+        ):
+            self.assertEqual("WARNING" in run(*install, f"--set={values}"), warns, values)
 
     def test_pod_and_services_follow_the_settings(self):
         ingress = {"http": "[::]:8081", "https": "[::]:8444", "tcp": ["[::]:5432", "[::]:5433"], "dns": ["[::]:5353"]}

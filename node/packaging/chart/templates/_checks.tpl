@@ -1,6 +1,6 @@
 {{/* Refuses values that would have no effect, or contradict each other. */}}
 {{- define "graticule.checks" -}}
-{{- $own := .Values.settings | default dict -}}
+{{- $own := include "graticule.withoutNulls" .Values.settings | fromJson -}}
 {{- $config := include "graticule.config" . | fromJson -}}
 {{- $hasController := include "graticule.hasController" . -}}
 {{- if le (int (include "graticule.seconds" $config.drain.deadline)) (int (include "graticule.seconds" $config.drain.delay)) -}}
@@ -116,9 +116,9 @@
 {{- end -}}
 
 {{- define "graticule.controllerChecks" -}}
-{{- $own := .Values.settings | default dict -}}
+{{- $own := include "graticule.withoutNulls" .Values.settings | fromJson -}}
 {{- $config := include "graticule.config" . | fromJson -}}
-{{- $controller := .Values.controller -}}
+{{- $controller := include "graticule.withoutNulls" .Values.controller | fromJson -}}
 {{- if not (hasKey $controller "className") -}}
   {{- fail "the values of an older chart lack those of the controller; use --reset-then-reuse-values" -}}
 {{- end -}}
@@ -144,7 +144,7 @@
     {{- fail (printf "controller.plans lacks the default plan %s" $controller.defaultPlan) -}}
   {{- end -}}
   {{- range $name, $plan := $controller.plans -}}
-    {{- if and (not (kindIs "invalid" $plan)) (not $plan.residency) }}{{ fail (printf "controller.plans.%s needs `residency`" $name) }}{{ end -}}
+    {{- if not $plan.residency }}{{ fail (printf "controller.plans.%s needs `residency`" $name) }}{{ end -}}
     {{- if and $plan (not (and (kindIs "map" $plan.residency) (hasKey $plan.residency "allow"))) -}}
       {{- fail (printf "controller.plans.%s needs `residency.allow`" $name) -}}
     {{- end -}}

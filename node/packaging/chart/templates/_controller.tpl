@@ -78,7 +78,7 @@ subjects:
 
 {{/* What `graticule-controller bootstrap` needs to know, as JSON. */}}
 {{- define "graticule.bootstrapSettings" -}}
-{{- $controller := .Values.controller -}}
+{{- $controller := include "graticule.withoutNulls" .Values.controller | fromJson -}}
 {{- $replicas := int (include "graticule.replicas" .) -}}
 {{- $invited := list -}}
 {{- range $region, $cluster := $controller.invite -}}
@@ -95,7 +95,7 @@ subjects:
   "adminPort" (int (include "graticule.adminPort" .))
   "meshSecret" .Values.mesh.secret
   "configMaps" (merge (dict "." .Values.documents.configMap) (.Values.documents.directories | default dict))
-  "root" (dig "history" "root" list (.Values.settings | default dict))
+  "root" (dig "history" "root" list (include "graticule.withoutNulls" .Values.settings | fromJson))
   "plans" $plans
   "signer" (dict "may_route" true "backends" $controller.backends "may_claim" $claims)
   "fleet" $controller.fleet

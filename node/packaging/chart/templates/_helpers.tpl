@@ -28,6 +28,22 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if and .Values.documents.configMap (not (and (include "graticule.hasController" .) .Values.controller.invitation)) }}true{{ end -}}
 {{- end -}}
 
+{{/* Takes a map, and returns it as JSON without the keys that are null. Helm removes only those that have a default. */}}
+{{- define "graticule.withoutNulls" -}}
+{{- $copy := toJson (. | default dict) | fromJson -}}
+{{- include "graticule.unsetNulls" $copy -}}
+{{- toJson $copy -}}
+{{- end -}}
+
+{{- define "graticule.unsetNulls" -}}
+{{- if or (kindIs "map" .) (kindIs "slice" .) -}}
+  {{- range $key, $value := . -}}
+    {{- if and (kindIs "map" $) (kindIs "invalid" $value) }}{{ $_ := unset $ $key }}{{ end -}}
+    {{- include "graticule.unsetNulls" $value -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "graticule.replicas" -}}
 {{- if kindIs "invalid" .Values.replicas }}{{ if include "graticule.hasController" . }}3{{ else }}2{{ end }}{{ else }}{{ int .Values.replicas }}{{ end -}}
 {{- end -}}

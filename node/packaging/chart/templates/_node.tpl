@@ -7,7 +7,7 @@
 
 {{/* The same as JSON. Ports, probes, volumes and permissions follow it, so that the user's `settings` take effect. */}}
 {{- define "graticule.config" -}}
-{{- $config := mergeOverwrite (include "graticule.settings" . | fromYaml) (deepCopy (.Values.settings | default dict)) -}}
+{{- $config := mergeOverwrite (include "graticule.settings" . | fromYaml) (include "graticule.withoutNulls" .Values.settings | fromJson) -}}
 {{- if include "graticule.hasController" . -}}
   {{- /* A pod replaces these digests, which no token has, by those of the Job. */ -}}
   {{- $operator := dict "name" "chart-operator" "role" "operator" "sha256" (printf "%064d" 1) -}}
@@ -28,7 +28,7 @@
 {{- define "graticule.settings" -}}
 {{- $name := include "graticule.name" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
-{{- $own := .Values.settings | default dict -}}
+{{- $own := include "graticule.withoutNulls" .Values.settings | fromJson -}}
 {{- $hasController := include "graticule.hasController" . -}}
 {{- $meshPort := include "graticule.port" (dig "mesh" "listen" (printf ":%d" (int .Values.mesh.port)) $own) -}}
 data: /var/lib/graticule
@@ -126,6 +126,7 @@ discovery:
   {{- end -}}
   [{{ join ", " $items }}]
 {{- else -}}
+  {{- if kindIs "invalid" . }}{{ fail "settings: a list cannot contain null; write the whole list" }}{{ end -}}
   {{- toJson . -}}
 {{- end -}}
 {{- end -}}

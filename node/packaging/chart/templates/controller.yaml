@@ -124,7 +124,7 @@ spec:
 {{- $flags := .flags -}}
 {{- $root := .root -}}
 {{- $name := include "graticule.name" $root -}}
-{{- $controller := $root.Values.controller -}}
+{{- $controller := include "graticule.withoutNulls" $root.Values.controller | fromJson -}}
 {{- with $root -}}
 args:
   - run
