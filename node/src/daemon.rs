@@ -8,12 +8,14 @@ use graticule_node_cli::output::{self, Failure};
 use graticule_node_cli::run::{NodeOptions, input_closed, overrides};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::ShutdownReason;
+use graticule_node_runtime::task;
 use graticule_node_runtime::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::node::{Node, StartError};
+use crate::node::{Node, StartError, workers};
 
+mod huge_pages;
 mod listeners;
 mod process_limits;
 mod reload_result;
@@ -42,6 +44,7 @@ fn seed_random_numbers() {
 async fn run_node(options: NodeOptions, sockets: Arc<InheritedSockets>) -> Result<(), Failure> {
     // First of all, so that an early signal does not kill the process.
     let signals = Signals::new()?;
+    let huge_pages = huge_pages::Deferred::new();
     let supervisor = Supervisor::from_environment().map_err(|error| {
         Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
     })?;
@@ -66,6 +69,8 @@ async fn run_node(options: NodeOptions, sockets: Arc<InheritedSockets>) -> Resul
     let until_input_closes = options.until_input_closes;
     let mut daemon = Daemon { config, settings, signals, supervisor, sockets, until_input_closes };
     if let Some(node) = daemon.start().await? {
+        let _waiting =
+            huge_pages.map(|pages| task::spawn("huge pages", pages.allow_when_busy(workers(&daemon.config))));
         daemon.serve(node).await;
     }
     Ok(())

@@ -65,6 +65,9 @@ pub trait Os {
     /// Adds to the nice value of the calling thread, if that is possible without affecting others.
     fn lower_thread_priority(niceness: i32);
 
+    /// Permits or forbids huge pages for this process. Returns whether that has changed anything.
+    fn allow_huge_pages(is_allowed: bool) -> bool;
+
     /// Has this process killed when the thread that started it ends, if the kernel can do that.
     fn end_with_parent() -> io::Result<()>;
 

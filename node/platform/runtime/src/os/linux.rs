@@ -13,6 +13,7 @@ use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmm
 use rustix::process::{
     Resource, Signal, getpriority_process, getrlimit, set_parent_process_death_signal, setpriority_process,
 };
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use rustix::time::ClockId;
 use socket2::{SockRef, Socket};
 
@@ -85,6 +86,11 @@ impl Os for Linux {
     fn lower_thread_priority(niceness: i32) {
         // Despite their names, these affect the calling thread only. If they fail, it keeps its priority.
         let _ = getpriority_process(None).and_then(|now| setpriority_process(None, now + niceness));
+    }
+
+    fn allow_huge_pages(is_allowed: bool) -> bool {
+        transparent_huge_pages_are_disabled() == Ok(is_allowed)
+            && disable_transparent_huge_pages(!is_allowed).is_ok()
     }
 
     fn end_with_parent() -> io::Result<()> {

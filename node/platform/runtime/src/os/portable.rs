@@ -83,6 +83,10 @@ impl Os for Portable {
     /// In POSIX, the nice value belongs to the process, so changing it would slow the workers too.
     fn lower_thread_priority(_: i32) {}
 
+    fn allow_huge_pages(_: bool) -> bool {
+        false
+    }
+
     /// A node of a local fleet still ends when its standard input closes.
     fn end_with_parent() -> io::Result<()> {
         Ok(())
