@@ -23,8 +23,12 @@ const CUT_OFF_TIME: Duration = Duration::from_secs(3);
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// How long a node keeps the allowance for a quota that it does not use.
 const IDLE_TIME: Duration = Duration::from_mins(1);
-/// How many accounts or counters are looked at in one step, to find idle ones.
-const SWEEP_LENGTH: usize = 512;
+
+/// Returns how many of `count` accounts or counters one step looks at, to find idle ones. At 20 steps a second, a pass over up to
+/// 100,000 takes at most 10 s, which is soon enough after [`IDLE_TIME`].
+fn sweep_length(count: usize) -> usize {
+    count.div_ceil(200).clamp(16, 512)
+}
 
 /// Returns how much a node may spend beyond its last report without an allowance, unless the count is tight.
 fn slack(limit: u64) -> u64 {

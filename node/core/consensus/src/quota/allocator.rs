@@ -8,7 +8,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_atomics::Moment;
 
 use super::messages::{Answer, Call, Grant, Grants, Listing, Recall, Report, ReportNumber};
-use super::{IDLE_TIME, SILENCE_MAX, SWEEP_LENGTH, slack, take_turn};
+use super::{IDLE_TIME, SILENCE_MAX, slack, sweep_length, take_turn};
 use crate::count::{Checkpoint, Count, CountKey};
 use crate::history::Catalogue;
 
@@ -213,7 +213,8 @@ impl Allocator {
 
     /// Forgets some counters that are past or erased, or that are idle and in the catalogue.
     fn sweep(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) {
-        let next = self.counters.range((self.swept.clone(), Bound::Unbounded)).take(SWEEP_LENGTH);
+        let length = sweep_length(self.counters.len());
+        let next = self.counters.range((self.swept.clone(), Bound::Unbounded)).take(length);
         self.swept = next.clone().last().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key.clone()));
         let is_obsolete = |(key, counter): &(&CountKey, &Counter)| {
             let is_logged =

@@ -11,7 +11,7 @@ use graticule_node_routing::budget::Census;
 use graticule_node_routing::quota::{Shortage, Tally};
 
 use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
-use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};
+use super::{CUT_OFF_TIME, IDLE_TIME, sweep_length, take_turn};
 use crate::codec;
 use crate::count::{Count, CountKey};
 use crate::history::{Catalogue, Erasures};
@@ -410,7 +410,8 @@ impl Bookkeeper {
     fn sweep(&mut self, surroundings: &Surroundings<'_>) {
         let mut obsolete = Vec::new();
         let from = std::mem::replace(&mut self.swept, Bound::Unbounded);
-        for (key, account) in self.accounts.range_mut((from, Bound::Unbounded)).take(SWEEP_LENGTH) {
+        let length = sweep_length(self.accounts.len());
+        for (key, account) in self.accounts.range_mut((from, Bound::Unbounded)).take(length) {
             self.swept = Bound::Excluded(key.clone());
             if surroundings.catalogue.is_some_and(|catalogue| catalogue.erasures().covers_count(&key.name)) {
                 obsolete.push(key.clone());
