@@ -1,6 +1,6 @@
 //! Tracks the idle connections and the load of each backend.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -49,7 +49,8 @@ pub(super) struct Backend {
     pub(super) alert: ReceivedAlert,
     /// Idle HTTP/1.1 connections. The most recently used one is last, and is taken first.
     idle: RefCell<Vec<Idle>>,
-    spares: Arc<Spares>,
+    /// Set at the first use, or by the next sweep if that would have had to wait for another worker.
+    spares: OnceCell<Arc<Spares>>,
 }
 
 #[derive(Debug)]
@@ -120,7 +121,7 @@ impl Backends {
             unreachable: Cell::new(Fault::Unreachable),
             alert: ReceivedAlert::default(),
             idle: RefCell::default(),
-            spares: self.spares.join(key),
+            spares: self.spares.try_join(key).map_or_default(OnceCell::from),
         };
         let mut known = self.by_endpoint.borrow_mut();
         Rc::clone(known.entry((endpoint, idle_timeout)).or_insert_with_key(|key| Rc::new(fresh(key))))
@@ -157,7 +158,7 @@ impl Backends {
     /// Takes over a spare connection to `backend` that is still open.
     async fn take_spare(&self, backend: &Backend) -> Option<Connection> {
         loop {
-            let mut connection = Box::new(backend.spares.take()?.resume(&self.descriptors)?);
+            let mut connection = Box::new(backend.spares.get()?.take()?.resume(&self.descriptors)?);
             // Lets the runtime notice if the backend has closed it.
             tokio::task::yield_now().await;
             if poll_fn(|cx| Poll::Ready(connection.watch(cx))).await {
@@ -192,7 +193,7 @@ impl Backends {
         let mut expired = Vec::new();
         let mut idle_count = 0;
         let mut known = self.by_endpoint.borrow_mut();
-        let unused = known.extract_if(|_, backend| {
+        let unused = known.extract_if(|key, backend| {
             let mut idle = backend.idle.borrow_mut();
             let offered = idle
                 .extract_if(.., |idle| !idle.connection.is_reusable() || now.wrapping_sub(idle.since) > 1)
@@ -200,17 +201,17 @@ impl Backends {
                     Some(Spare { connection: connection.into_spare()?, since })
                 })
                 .collect();
-            let (removed, spare_count) =
-                backend.spares.renew(offered, &self.descriptors, IDLE_PER_BACKEND_MAX, now);
+            let spares = backend.spares.get_or_init(|| self.spares.join(key));
+            let (removed, spare_count) = spares.renew(offered, &self.descriptors, IDLE_PER_BACKEND_MAX, now);
             expired.extend(removed);
             idle_count += idle.len() + spare_count;
             let multiplexed = backend.multiplexed.sweep();
             idle.is_empty() && spare_count == 0 && !multiplexed && Rc::strong_count(backend) == 1
         });
         for (key, backend) in unused {
-            let spares = Arc::clone(&backend.spares);
-            drop(backend);
-            self.spares.leave(&key, spares);
+            if let Some(spares) = Rc::into_inner(backend).and_then(|backend| backend.spares.into_inner()) {
+                self.spares.leave(&key, spares);
+            }
         }
         self.idle.set(idle_count);
         expired
@@ -224,7 +225,8 @@ impl Backends {
             let older = idle.len().div_ceil(2);
             idle.drain(..older);
             self.idle.set(self.idle.get() - older);
-            closed += older + backend.spares.close(&self.descriptors) + backend.multiplexed.close_idle();
+            let spare = backend.spares.get().map_or(0, |spares| spares.close(&self.descriptors));
+            closed += older + spare + backend.multiplexed.close_idle();
             if closed >= CLOSED_AT_ONCE {
                 break;
             }

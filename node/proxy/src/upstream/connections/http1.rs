@@ -144,12 +144,12 @@ impl Http1 {
     /// Returns whether the last exchange is complete and left the connection open, and its idle time is not over.
     /// The backend may still close it.
     pub(super) fn is_reusable(&mut self) -> bool {
+        self.is_between_exchanges() && !self.idle.has_expired()
+    }
+
+    fn is_between_exchanges(&mut self) -> bool {
         self.join_halves();
-        matches!(self.io, Io::Open(_))
-            && self.keep_alive
-            && self.body.has_ended()
-            && self.input.is_empty()
-            && !self.idle.has_expired()
+        matches!(self.io, Io::Open(_)) && self.keep_alive && self.body.has_ended() && self.input.is_empty()
     }
 
     /// Releases the read buffer before the connection becomes idle.

@@ -32,9 +32,14 @@ pub(super) struct Spare {
 }
 
 impl SpareConnections {
-    /// Returns the spare connections to a backend. A worker calls this only when it begins to use the backend.
+    /// Returns the spare connections to a backend, which exist from then on until the last worker leaves.
     pub(super) fn join(&self, key: &BackendKey) -> Arc<Spares> {
         Arc::clone(self.0.lock().entry(key.clone()).or_default())
+    }
+
+    /// Like [`join`](Self::join), for the path of a request. Returns `None` if another worker is joining or leaving.
+    pub(super) fn try_join(&self, key: &BackendKey) -> Option<Arc<Spares>> {
+        Some(Arc::clone(self.0.try_lock()?.entry(key.clone()).or_default()))
     }
 
     /// Forgets the backend if no other worker uses it.
@@ -78,7 +83,8 @@ impl Spares {
         (removed.map(|spare| spare.connection).collect(), remaining)
     }
 
-    /// Closes the connections of one worker, and returns their number.
+    /// Closes the connections of one worker, and returns their number. This waits for the list, because the request that has
+    /// run out of descriptors would otherwise fail.
     pub(super) fn close(&self, worker: &Descriptors) -> usize {
         self.0.lock().extract_if(.., |spare| spare.connection.has_descriptor_of(worker)).count()
     }

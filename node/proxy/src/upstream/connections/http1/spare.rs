@@ -20,11 +20,12 @@ pub(in crate::upstream::connections) struct SpareHttp1 {
 }
 
 impl Http1 {
-    /// Returns `None` unless the connection is reusable.
+    /// Returns `None` unless the last exchange has left the connection open. One whose idle time is over becomes a spare too,
+    /// because the sweeper closes those a few at a time.
     pub(in crate::upstream::connections) fn into_spare(mut self) -> Option<SpareHttp1> {
-        let is_reusable = self.is_reusable();
+        let is_between_exchanges = self.is_between_exchanges();
         let Self { io: Io::Open(stream), idle, descriptor, .. } = self else { return None };
-        is_reusable.then_some(SpareHttp1 { stream, idle, descriptor })
+        is_between_exchanges.then_some(SpareHttp1 { stream, idle, descriptor })
     }
 }
 

@@ -71,6 +71,18 @@ async fn idle_timeout_of_the_pool_applies_to_both_protocols() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn connection_with_a_short_timeout_is_left_to_the_sweeper_for_closing() {
+    let net = Arc::new(MemoryNet::default());
+    let backend = Backend::in_memory(&net, ok);
+    let connections = Connections::new(&net.world(), links());
+    let pool = Pool { idle_timeout: Duration::from_millis(300), ..pool() };
+    let response = send(&connections, &[backend.address], &pool, 0, get()).await.unwrap();
+    response.into_body().collect().await.unwrap();
+    sleep(Duration::from_millis(400)).await;
+    assert_eq!(sweeper::sweep(&connections.backends, &connections.handles).len(), 1);
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn pool_without_reuse_takes_no_connection_of_another_pool_and_announces_the_close() {
     let net = Arc::new(MemoryNet::default());
     let backend = Backend::in_memory(&net, async |request: Request<hyper::body::Incoming>| {
