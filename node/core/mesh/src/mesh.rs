@@ -35,7 +35,7 @@ pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
 pub use exceptions::{ExceptionSet, Exceptions, ExceptionsDigest, TenantLookup};
 pub use load::Load;
 pub use peer::Peer;
-pub use ports::{PortChoice, greeted_endpoints, lanes, worker_address};
+pub use ports::{PortChoice, greeted_endpoints, tunnel_numbers, worker_address};
 pub use preference::{Preference, PreferenceMachine, RegionMetrics};
 pub use probe::Probe;
 pub use probing::{ProbedTunnel, Probing};

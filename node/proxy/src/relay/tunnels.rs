@@ -302,7 +302,7 @@ impl Drop for TunnelGuard {
 /// A tunnel, and the task that maintains it.
 type MaintainedTunnel = (Rc<Tunnel>, Task);
 
-/// All tunnels of one worker, by [`PeerId`]. It has one for each of its [lanes](mesh::lanes) to a peer.
+/// All tunnels of one worker, by [`PeerId`]. It can have [several](mesh::tunnel_numbers) to one peer.
 #[derive(Debug)]
 pub struct Tunnels {
     by_peer: RefCell<Vec<Vec<MaintainedTunnel>>>,
@@ -349,7 +349,7 @@ impl Tunnels {
     }
 
     /// Keeps exactly the tunnels to `targets`, for worker number `worker` of `workers`. `keep` starts the task that maintains
-    /// the new tunnel of a lane.
+    /// a new tunnel, and gets its number.
     pub fn retarget(
         &self,
         targets: &[PeerTarget],
@@ -363,15 +363,15 @@ impl Tunnels {
         for target in targets {
             let at = target.id.0 as usize;
             let old = by_peer.get_mut(at).map_or_default(std::mem::take);
-            let start = |lane| {
+            let start = |number| {
                 let tunnel = Rc::new(Tunnel::new(target.clone(), self.backlog.clone()));
-                (Rc::clone(&tunnel), keep(tunnel, lane))
+                (Rc::clone(&tunnel), keep(tunnel, number))
             };
             let is_unchanged = old.first().is_some_and(|(old, _)| old.target == *target);
             next[at] = if is_unchanged {
                 old
             } else {
-                mesh::lanes(worker, workers, target.workers).map(start).collect()
+                mesh::tunnel_numbers(worker, workers, target.workers).map(start).collect()
             };
         }
         *by_peer = next;

@@ -60,7 +60,7 @@ impl WorkerEndpoint {
         let mut targets = self.shared.peers.targets();
         loop {
             let current = Arc::clone(&targets.borrow_and_update());
-            let keep = |tunnel, lane| task::spawn("tunnel", Rc::clone(&self).keep(tunnel, lane));
+            let keep = |tunnel, number| task::spawn("tunnel", Rc::clone(&self).keep(tunnel, number));
             tunnels.retarget(&current, self.index as u16, workers, keep);
             if targets.changed().await.is_err() {
                 return;
@@ -68,12 +68,12 @@ impl WorkerEndpoint {
         }
     }
 
-    /// Maintains the tunnel of one lane: dials it, with exponential backoff after failures, until the
+    /// Maintains the tunnel with this number: dials it, with exponential backoff after failures, until the
     /// task is dropped. If the peer answers probes but not this worker, other ports are tried.
-    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>, lane: u16) {
+    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>, number: u16) {
         let mut backoff = DialBackoff::default();
         let mut random = self.world.random.generator();
-        let mut ports = PortChoice::of(lane);
+        let mut ports = PortChoice::of(number);
         loop {
             if let Some(lifetime) = self.connect_until_closed(&tunnel, &mut ports).await {
                 backoff.ended(lifetime);

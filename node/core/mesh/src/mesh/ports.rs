@@ -7,30 +7,29 @@ use graticule_gossip_core::{Announcement, MeshAddress, NodeName};
 
 use super::rendezvous::rank;
 
-/// Returns the lanes of worker number `worker`, of which its node has `own_workers`, to a peer with `peer_workers`.
+/// Returns the numbers of the tunnels that `worker`, one of its node's `own_workers`, keeps to a peer with `peer_workers`.
 ///
-/// A lane is the number of a tunnel from one node to another. Each worker has at least one, and a node has at least as many as
-/// the peer has workers, so that all of these get requests.
-pub fn lanes(worker: u16, own_workers: u16, peer_workers: u16) -> impl Iterator<Item = u16> {
+/// Each worker has at least one tunnel. A node has at least as many as the peer has workers, so that all of these get requests.
+pub fn tunnel_numbers(worker: u16, own_workers: u16, peer_workers: u16) -> impl Iterator<Item = u16> {
     (worker..peer_workers.max(worker + 1)).step_by(own_workers.max(1).into())
 }
 
-/// Returns the address at which the node `own` dials `peer` for a [lane](lanes): its port is base + 1 + ((hash(own) + lane)
-/// mod the peer's workers).
+/// Returns the address at which the node `own` dials `peer` for the tunnel with this [number](tunnel_numbers). Its port
+/// is base + 1 + ((hash(own) + number) mod the peer's workers).
 ///
-/// The hash prevents the first lanes of all nodes, which carry most at low load, from ending at the same worker. Returns `None`
+/// The hash prevents the first tunnels of all nodes, which carry most at low load, from ending at the same worker. Returns `None`
 /// if the peer announces no workers or no port that exists.
-pub fn worker_address(own: &NodeName, lane: u16, peer: MeshAddress) -> Option<SocketAddr> {
-    PortChoice::of(lane).address(own, peer)
+pub fn worker_address(own: &NodeName, number: u16, peer: MeshAddress) -> Option<SocketAddr> {
+    PortChoice::of(number).address(own, peer)
 }
 
 /// Returns the pairs of endpoints between which either node dials, each with the number at `own` first. Every endpoint of
 /// both nodes is in at least one pair.
 pub fn greeted_endpoints(own: &Announcement, peer: &Announcement) -> BTreeSet<(u8, u8)> {
     let dialled = |from: &Announcement, to: &Announcement| -> Vec<(u8, u8)> {
-        let pair = |lane: u16| {
-            let worker = lane.checked_rem(from.mesh.workers)?;
-            let offset = worker_address(&from.node, lane, to.mesh)?.port() - to.mesh.base.port();
+        let pair = |number: u16| {
+            let worker = number.checked_rem(from.mesh.workers)?;
+            let offset = worker_address(&from.node, number, to.mesh)?.port() - to.mesh.base.port();
             u8::try_from(worker + 1).ok().zip(u8::try_from(offset).ok())
         };
         (0..from.mesh.workers.max(to.mesh.workers)).filter_map(pair).collect()
@@ -39,21 +38,21 @@ pub fn greeted_endpoints(own: &Announcement, peer: &Announcement) -> BTreeSet<(u
     [(0, 0)].into_iter().chain(dialled(own, peer)).chain(inbound).collect()
 }
 
-/// The ports between which a lane is dialled: the usual ones, or the next ones to try if those are blocked.
+/// The ports between which a tunnel is dialled: the usual ones, or the next ones to try if those are blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortChoice {
-    lane: u16,
+    number: u16,
     failures: u32,
 }
 
 impl PortChoice {
-    /// Returns the usual ports of a lane.
-    pub fn of(lane: u16) -> Self {
-        Self { lane, failures: 0 }
+    /// Returns the usual ports of the tunnel with this number.
+    pub fn of(number: u16) -> Self {
+        Self { number, failures: 0 }
     }
 
     pub fn usual(self) -> Self {
-        Self::of(self.lane)
+        Self::of(self.number)
     }
 
     pub fn is_usual(self) -> bool {
@@ -73,7 +72,7 @@ impl PortChoice {
     /// fewer workers has the lower ports open. After the first worker, all follow in turn.
     pub fn address(self, own: &NodeName, peer: MeshAddress) -> Option<SocketAddr> {
         let workers = u64::from(peer.workers);
-        let usual = (rank(&[own.as_str()]).checked_rem(workers)? + u64::from(self.lane)) % workers;
+        let usual = (rank(&[own.as_str()]).checked_rem(workers)? + u64::from(self.number)) % workers;
         let steps = self.failures - self.failures.saturating_add(1) / 3;
         let halvings = usual.bit_width();
         let index = if steps <= halvings { usual >> steps } else { u64::from(steps - halvings) % workers };
@@ -98,13 +97,13 @@ mod tests {
     proptest! {
         #[test]
         fn every_worker_of_both_nodes_has_a_tunnel(own: u32, base in 1u16..60_000, own_workers in 1u16..=64, workers in 1u16..=64) {
-            let lanes: Vec<Vec<_>> = (0..own_workers).map(|worker| lanes(worker, own_workers, workers).collect()).collect();
-            prop_assert!(lanes.iter().all(|own| !own.is_empty()));
-            prop_assert_eq!(lanes.concat().len(), usize::from(own_workers.max(workers)));
-            let ports: BTreeSet<_> = lanes
+            let numbers: Vec<Vec<_>> = (0..own_workers).map(|worker| tunnel_numbers(worker, own_workers, workers).collect()).collect();
+            prop_assert!(numbers.iter().all(|own| !own.is_empty()));
+            prop_assert_eq!(numbers.concat().len(), usize::from(own_workers.max(workers)));
+            let ports: BTreeSet<_> = numbers
                 .concat()
                 .into_iter()
-                .filter_map(|lane| worker_address(&node(own), lane, peer(base, workers)))
+                .filter_map(|number| worker_address(&node(own), number, peer(base, workers)))
                 .map(|address| address.port())
                 .collect();
             prop_assert_eq!(ports, (base + 1..=base + workers).collect::<BTreeSet<_>>());
@@ -157,8 +156,8 @@ mod tests {
             let (site, edge) = (announcement("site", own_workers), announcement("edge", peer_workers));
             let pairs = greeted_endpoints(&site, &edge);
             for worker in 0..peer_workers {
-                for lane in lanes(worker, peer_workers, own_workers) {
-                    let dialled = worker_address(&edge.node, lane, site.mesh).unwrap().port() - 7400;
+                for number in tunnel_numbers(worker, peer_workers, own_workers) {
+                    let dialled = worker_address(&edge.node, number, site.mesh).unwrap().port() - 7400;
                     assert!(pairs.contains(&(dialled as u8, worker as u8 + 1)));
                 }
             }
