@@ -1,4 +1,4 @@
-//! The calls for evidence of residency. Their responses have the formats of `docs/reference/evidence-format.md`.
+//! The calls for evidence of residency. Their responses have the formats of `docs/spec/evidence-format.md`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

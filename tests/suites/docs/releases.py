@@ -2,8 +2,9 @@
 
 import re
 
-# These pages are about the differences between releases. So are the pages in docs/contributing.
-EXEMPT = {"docs/guides/upgrade.md", "docs/reference/formats.md", "docs/reference/evidence-format.md"}
+# These pages are about the differences between releases, or about formats that releases have written.
+EXEMPT = {"docs/guides/upgrade.md", "docs/reference/formats.md"}
+EXEMPT_DIRECTORIES = ["docs/contributing", "docs/spec"]
 REMARKS = [
     r"(?:earlier|older|former) releases?",
     r"(?:older|newer|upgraded) (?:nodes?|peers?)",
@@ -35,6 +36,6 @@ def user_pages(root):
     for pattern in "README.md", "docs/**/*.md", "terraform/README.md", "terraform/examples/*/README.md":
         for file in sorted(root.glob(pattern)):
             page = file.relative_to(root)
-            is_exempt = page.as_posix() in EXEMPT or page.is_relative_to("docs/contributing")
+            is_exempt = page.as_posix() in EXEMPT or any(map(page.is_relative_to, EXEMPT_DIRECTORIES))
             if not is_exempt and "node_modules" not in page.parts:
                 yield page

@@ -1,4 +1,4 @@
-"""Decrypts the archives as docs/reference/formats.md describes them, and searches what their secrets can reveal."""
+"""Decrypts the archives as docs/spec/stored-formats.md describes them, and searches what their secrets can reveal."""
 
 import asyncio
 import hmac

@@ -1,1 +1,1 @@
-"""A verifier that was written from docs/reference/evidence-format.md alone, and shares no code with the node."""
+"""A verifier that was written from docs/spec/evidence-format.md alone, and shares no code with the node."""

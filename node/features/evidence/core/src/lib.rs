@@ -2,7 +2,7 @@
 //!
 //! A node counts each tenant's [`Activity`], and seals all of them into an [`Entry`] of its [`Chain`]. A
 //! [`PartBuilder`] turns its entries into its [`Part`] of a [`Report`], which [`verify`] turns into an [`Audit`].
-//! `docs/reference/evidence-format.md` specifies the formats and the verdict.
+//! `docs/spec/evidence-format.md` specifies the formats and the verdict.
 //!
 //! What is hashed or signed is the JSON of a struct, so such structs declare their fields in alphabetical order.
 //!

@@ -1,4 +1,4 @@
-//! The record that a node signs about a period. `docs/reference/evidence-format.md` specifies its fields.
+//! The record that a node signs about a period. `docs/spec/evidence-format.md` specifies its fields.
 
 use graticule_node_policy::policy::{Life, TenantId};
 use serde::de::value::{Error, StrDeserializer};
