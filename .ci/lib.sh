@@ -257,7 +257,7 @@ CONFIG
 
 # Starts step-ca in DIRECTORY/step-ca, with the configuration of the documentation and the authority DIRECTORY/authority.
 start_step_ca() { # DIRECTORY ADDRESS PORT
-    sed -n '/^{/,/^}/p' docs/guides/certificate-renewal.md | sed "s|/etc/step-ca|$1|; s|ca.example.com|$2|; s|:443|$2:$3|" >"$1/ca.json"
+    sed -n '/^{/,/^}/p' docs/guides/certificates.md | sed "s|/etc/step-ca|$1|; s|ca.example.com|$2|; s|:443|$2:$3|" >"$1/ca.json"
     STEPPATH="$1" terraform/modules/rollout/daemon start "$1/step-ca" step-ca "$1/ca.json"
     eventually curl --fail --cacert "$1/authority/ca.pem" "https://$2:$3/health"
 }
