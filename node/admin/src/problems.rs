@@ -31,6 +31,6 @@ impl IntoResponse for AdminError {
 }
 
 pub(super) async fn unknown_path(uri: Uri) -> AdminError {
-    let detail = format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path());
+    let detail = format!("`{}` is not a path of the admin API; see docs/generated/admin-api.md", uri.path());
     AdminError(ProblemKind::UnknownPath.with(detail))
 }

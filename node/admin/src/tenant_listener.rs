@@ -32,7 +32,7 @@ pub fn serve_tenant_api(
 
 async fn unknown_path(uri: Uri) -> AdminError {
     let detail =
-        format!("`{}` is not a path of the tenant API; see docs/reference/tenant-api.md", uri.path());
+        format!("`{}` is not a path of the tenant API; see docs/generated/tenant-api.md", uri.path());
     AdminError(ProblemKind::UnknownPath.with(detail))
 }
 

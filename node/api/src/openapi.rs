@@ -44,6 +44,9 @@ fn operation(route: Route, schemas: &mut SchemaGenerator) -> Value {
         "responses": responses,
         "security": security,
     });
+    if let Some(details) = route.details() {
+        operation["description"] = json!(details);
+    }
     if let Some(body) = route.types().body {
         let content = json!({ "application/json": { "schema": body(schemas) } });
         operation["requestBody"] = json!({ "required": true, "content": content });

@@ -53,12 +53,13 @@ macro_rules! call {
     };
 }
 
-/// Declares [`Route`]: for each route its path, a one-line description for users of the API, the types of its query
-/// and of its JSON body if it has them, and the [`Content`] of its response. `call` names the function of the client
-/// that takes exactly these types.
+/// Declares [`Route`]: for each route its path, a one-line description for users of the API and any `details`, the
+/// types of its query and of its JSON body if it has them, and the [`Content`] of its response. `call` names the
+/// function of the client that takes exactly these types.
 macro_rules! routes {
     ($(
         $name:ident: $path:literal, $summary:literal,
+        $(details: $details:literal,)?
         $($(#[$note:meta])* call: $call:ident,)?
         $(query: $query:ty,)? $(body: $body:ty,)? response: $content:ident $(<$item:ty>)?;
     )*) => {
@@ -83,6 +84,13 @@ macro_rules! routes {
             pub const fn summary(self) -> &'static str {
                 match self {
                     $(Self::$name => $summary,)*
+                }
+            }
+
+            /// Returns what users of the API need to know beyond the summary.
+            pub(crate) const fn details(self) -> Option<&'static str> {
+                match self {
+                    $(Self::$name => routes!(@optional $($details)?),)*
                 }
             }
 
@@ -127,8 +135,13 @@ routes! {
     Document: "/v1/document", "The text of a tenant's document and of its plan",
         call: tenant_text, query: TenantTextQuery, response: Json<TenantText>;
     Pools: "/v1/pools", "The pools of this node's region",
+        details: "A backend's `condition` is `usable`, `failed` (its health check fails), `unchecked` (it is new), \
+            `ejected` (requests have failed), `standby` or `refused`. Its `traffic` has the latest requests of this \
+            node, with their errors and latency.",
         call: pools, response: Json<Vec<Pool>>;
     Demand: "/v1/demand", "The requests for a pool at all nodes of this region, for autoscalers",
+        details: "The demand is summed over the nodes of the called node's region that respond within 2 s. The \
+            response includes a forecast and, with `failover=true`, the demand after the loss of another region.",
         call: demand_with, query: DemandParameters, response: Json<Demand>;
     Capacity: "/v1/capacity", "Whether the pools of each region could carry the demand after the loss of another",
         call: capacity, query: CapacityQuery, response: Json<Capacity>;
@@ -137,27 +150,44 @@ routes! {
     Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not",
         call: reloads, response: Json<Vec<Reload>>;
     Why: "/v1/why", "The routing decision for a request, with all candidate regions",
+        details: "Each region gets a verdict. `stages` lists the request policies, including policies that a refused \
+            request would never reach. A region's `tier` is 0 for `residency.allow`, and 1 for the first fallback. \
+            `headers` may have up to 4,096 bytes.",
         /// The request is not sent.
         call: why, query: WhyQuery, response: Json<Why>;
     Requests: "/v1/requests", "The recent requests of all nodes, with what has happened to each",
+        details: "`missing_nodes` names the nodes whose requests are missing. `withheld_by` names the nodes that you \
+            must call for details which may not leave their regions.",
         call: requests, query: RequestQuery, response: Json<FoundRequests>;
     WafBlocks: "/v1/waf/blocks", "Why the firewall of any node has refused the request with an id",
         call: waf_blocks, query: WafBlockQuery, response: Json<WafBlocks>;
     Events: "/v1/events", "Changes at this node from now on, as server-sent events",
+        details: "The stream may miss a change that is reverted within 250 ms. The event `primary` reports a hold or \
+            move of the tenant in `subject`, for example as `us-east held, epoch 1`.",
         response: Events<Change>;
     Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events",
         query: WatchQuery, response: Updates;
     Forecast: "/v1/forecast", "The estimated effect of nodes leaving",
+        details: "The estimate assumes that the nodes of a region have equal capacity. With `copies=check`, the \
+            response also says whether the copies of the nodes are whole. `copies=complete` first lets the remaining \
+            nodes take the copies over, as `graticule drain` does. `copies=final` waits up to about 15 s for draining \
+            nodes to hand over their last records. Repeat that call at once for nodes with `is_pending`, because a \
+            node exits 2 s after its hand-over.",
         call: forecast, query: ForecastQuery, response: Json<Forecast>;
     Survey: "/v1/survey", "The status, tunnels and traffic of all nodes at one moment",
         call: survey, response: Json<Survey>;
     Sources: "/v1/sources", "The documents that this node uses, with the files that they name",
+        details: "The response has up to 256 MiB of documents.",
         call: sources, response: Json<Vec<SourceFile>>;
     Budgets: "/v1/budgets", "The budgets of tenants at every node",
+        details: "Unless you name a `tenant`, other nodes report only the limits that have traffic, were exceeded or \
+            lack a lease.",
         call: budgets, query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
     Quotas: "/v1/quotas", "What a tenant has used of its quotas in the whole fleet, and when they begin again",
+        details: "The counts lag by up to half a second.",
         call: quotas, query: QuotaQuery, response: Json<Vec<QuotaUsage>>;
     QuotaReset: "/v1/quotas/reset", "Sets what is used of a quota to 0",
+        details: "The status is 503 if the leader does not confirm the reset.",
         call: reset_quota, query: QuotaResetQuery, response: Json<Vec<QuotaUsage>>;
     Domains: "/v1/domains", "The hosts of tenants, with the state of their automatic certificates",
         call: domains, query: DomainQuery, response: Json<Domains>;
@@ -166,6 +196,7 @@ routes! {
     AcmeAccounts: "/v1/domains/accounts", "The accounts of each region at each CA",
         call: acme_accounts, response: Json<AcmeAccounts>;
     AcmeAccountRenew: "/v1/domains/accounts/renew", "Replaces accounts at CAs with new ones, and returns all accounts",
+        details: "The status is 502 if one of the accounts could not be replaced.",
         call: renew_acme_accounts, query: AcmeAccountQuery, response: Json<AcmeAccounts>;
     Purge: "/v1/purge", "Removes responses of a tenant from the caches of all nodes",
         /// Check [`Purged::is_complete`].
@@ -174,17 +205,29 @@ routes! {
         /// Check [`Disconnected::is_complete`].
         call: disconnect, query: DisconnectQuery, response: Json<Disconnected>;
     Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
+        details: "The response has up to 100,000 totals, and sets `truncated` if there are more. `gaps` includes the \
+            disks of departed nodes. To get the archived totals of such a disk, pass `disk` to a node of its region.",
         call: usage, query: UsageQuery, response: Json<UsageTotals>;
     UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
+        details: "A page has up to 1,000 records. When all its own records are acknowledged, one node of each region \
+            continues with the records of departed nodes, in pages of up to 5,000. On the last page, `stopped_nodes` \
+            names the nodes that have left and may have further records.",
         call: usage_records, query: UsagePageQuery, response: Json<UsagePage>;
     UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export",
+        details: "You can safely repeat the call. A cursor deletes nothing on another node, or on a node that has \
+            since lost its disk.",
         /// Call it only when the records are durable elsewhere.
         call: acknowledge_usage, query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
     EvidenceCheckpoint: "/v1/evidence/checkpoint", "The newest signed record of every node, for an auditor",
+        details: "The call takes up to a minute. It succeeds even if nodes do not answer, and lists these nodes in \
+            `missing`.",
         call: evidence_checkpoint, response: Json<EvidenceDocument>;
     EvidenceCheckpoints: "/v1/evidence/checkpoints", "The daily checkpoints of this node, the oldest first, up to 7 at a time",
+        details: "Pass the last `day` as `after` until the list is empty.",
         call: evidence_checkpoints, query: CheckpointQuery, response: Json<Vec<DailyCheckpoint>>;
     EvidenceReport: "/v1/evidence/report", "The signed records of all nodes for a month, with what they say about one tenant",
+        details: "The call takes up to a minute. It succeeds even if nodes do not answer, and lists these nodes in \
+            `missing`. For a removed tenant, also pass its incarnation in `life`.",
         call: evidence_report, query: EvidenceQuery, response: Json<EvidenceDocument>;
     Webhooks: "/v1/webhooks", "How this node delivers events to each destination",
         call: webhooks, response: Json<Vec<WebhookStatus>>;
@@ -194,18 +237,29 @@ routes! {
     Session: "/v1/session", "The name and role of the caller's token",
         call: session, response: Json<Session>;
     Drain: "/v1/drain", "Drains nodes without losing requests",
+        details: "Without `node` or `region`, the called node drains. Check each node in the response: an `error` or a \
+            null `stage` means that the node has refused the order, or has not confirmed it.",
         call: drain, query: DrainQuery, response: Json<Vec<Drained>>;
     Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections",
+        details: "You can cancel a drain only during `drain.delay` (the stage `draining`), and only if no signal such \
+            as `SIGTERM` started it. The parameters and the response are those of `/v1/drain`.",
         call: undrain, query: DrainQuery, response: Json<Vec<Drained>>;
     Cordon: "/v1/cordon", "Takes traffic away from a node or a region, which keeps running",
+        details: "Without `node` or `region`, the called node is cordoned. Check each node in the response: an `error` \
+            or a null `stage` means that the node has refused the order, or has not confirmed it.",
         call: cordon, query: DrainQuery, response: Json<Vec<Drained>>;
     Uncordon: "/v1/uncordon", "Lifts the cordon of a node or a region",
+        details: "The parameters and the response are those of `/v1/cordon`.",
         call: uncordon, query: DrainQuery, response: Json<Vec<Drained>>;
     Dial: "/v1/dial", "Moves a percentage of a region's requests to other regions",
+        details: "Check each node in the response: an `error` or a null `stage` means that the node has refused the \
+            order, or has not confirmed it.",
         call: dial, query: DialQuery, response: Json<Vec<Drained>>;
     Forget: "/v1/forget", "Forgets nodes that are gone for good, at all other nodes",
         call: forget, query: ForgetQuery, response: Json<Forgotten>;
     History: "/v1/history", "The history of the fleet's documents: changes, voters and leader",
+        details: "A node may lag behind the leader. Before you read documents, call this path with `confirmed=true`, \
+            which waits until the node has caught up, or returns 503.",
         query: HistoryQuery, response: Json<History>;
     HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts",
         call: history_documents, response: Json<Vec<HistoryDocument>>;
@@ -220,6 +274,8 @@ routes! {
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
         call: order_recovery, body: NewRecovery, response: Json<Committed>;
     HistoryChanges: "/v1/history/changes", "Publishes signed documents",
+        details: "You can send a change to any node. A change that you send twice takes effect once. With \
+            `require_all`, a change that is rolled back or halted gets 409 `rollout-failed`.",
         query: ChangeQuery, body: NewChange, response: Json<Committed>;
     HistoryVoters: "/v1/history/voters", "Adds or removes a voter, or lets the leader select them",
         call: change_voters, query: VoterQuery, response: Json<Committed>;

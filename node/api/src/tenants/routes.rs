@@ -151,7 +151,7 @@ routes! {
         PAGE, => ConsumerPage;
     GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",
         &[], => ConsumerResource;
-    PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; it keeps `keys`, `pending`, and the team and scopes of an application, unless the body has them",
+    PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; it keeps `keys`, `models`, `pin`, `pin_claim`, `pending`, and the team and scopes of an application, unless the body has them",
         CHANGE, ConsumerDocument => ConsumerResource;
     PatchConsumer: PATCH "/v1/tenants/{id}/consumers/{consumer}", "Changes some keys of a consumer, for example to approve it",
         CHANGE, ConsumerPatch => ConsumerResource;

@@ -29,319 +29,445 @@ macro_rules! reasons {
     };
 }
 
+// `.ci/generate-docs` writes docs/generated/refusals.md from this table. Each comment has the meaning, then the remedy.
 reasons! {
-    /// No tenant claims this host, path and headers.
+    /// No tenant matches, or the tenant has no pool for this request.
+    ///
+    /// Check `Host` and `[[match]]`, and run `graticule check`.
     UnknownTenant {
         label: "unknown-tenant", status: 404, grpc_status: UNIMPLEMENTED,
         proxy_error: "destination_not_found", title: "No tenant is configured for this address.",
         cause: Cause::Region,
     }
-    /// The request is for another tenant than the client selected in the TLS handshake.
+    /// The client has set up TLS for another tenant, or the host
+    /// [cannot use HTTP/3](docs/reference/ingress.md#what-stays-on-tcp).
+    ///
+    /// Clients retry on a new connection.
     Misdirected {
         label: "misdirected", status: 421, grpc_status: UNAVAILABLE, proxy_error: "http_request_denied",
         title: "This connection was established for another tenant.", cause: Cause::Region,
     }
-    /// The tenant's requests may only be received in its own regions, and this node is in none of them.
+    /// The node is outside the tenant's [receiving regions](docs/reference/passthrough.md#receiving-regions).
+    ///
+    /// Use HTTPS with the host as the TLS server name (SNI).
     ReceiveNotAllowed {
         label: "receive-not-allowed", status: 421, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "This tenant's requests may not be received here.",
         cause: Cause::Region,
     }
-    /// The tenant's rules depend on the client's country, which is unknown, and it has set `unknown =
-    /// "refuse"`.
+    /// The tenant's rules depend on the client's country, which is unknown, and the tenant has `unknown = "refuse"`.
+    ///
+    /// Set `ingress.trusted`, `geo.overrides` or `unknown = "home"`.
     UnknownLocation {
         label: "unknown-location", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied",
         title: "The client's country is unknown and the tenant's rules depend on it.", cause: Cause::Region,
     }
-    /// The tenant's rules allow no region at all for this client or route.
+    /// The residency rules allow no region for this client or route.
+    ///
+    /// Run `graticule why --ip`.
     NotPermitted {
         label: "not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "The tenant's rules allow no region for this request.",
         cause: Cause::Region,
     }
-    /// No region that the rules allow is reachable and has a pool with a healthy backend.
+    /// No allowed region has a reachable, healthy backend.
+    ///
+    /// Run `graticule why`.
     NoCompliantRegion {
         label: "no-compliant-region", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable",
         title: "No region that the tenant's rules allow can serve this request now.", cause: Cause::Region,
         retry_after: SOON, unprocessed: true,
     }
-    /// The serving node's rules forbid a request that the edge node's rules allow.
+    /// The serving node's documents forbid a request that the edge node's documents allow.
+    ///
+    /// Compare `DIGEST` in `graticule status`.
     PolicySkew {
         label: "policy-skew", status: 503, grpc_status: UNAVAILABLE, proxy_error: "destination_unavailable",
         title: "The serving region's rules forbid what the receiving region's allow.", cause: Cause::Region,
         retry_after: SOON, unprocessed: true,
     }
-    /// The node is draining and accepts no new requests.
+    /// The node is shutting down.
+    ///
+    /// Use another node.
     Draining {
         label: "draining", status: 503, grpc_status: UNAVAILABLE, proxy_error: "destination_unavailable",
         title: "This node is leaving.", cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
-    /// The node or backend is at its limit of requests in flight.
+    /// The node or a pool is at a [limit](docs/reference/limits.md#configurable-limits).
+    ///
+    /// Add capacity, or raise the limit.
     Overloaded {
         label: "overloaded", status: 503, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "connection_limit_reached", title: "Too many requests are in flight.",
         cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
-    /// The request is not valid HTTP.
+    /// The request violates HTTP, has an [ambiguous path](docs/reference/tenant.md#how-paths-are-matched), or is in a
+    /// loop. A loop arises when a backend address leads back to a node, and is detected when `Via` names that node more
+    /// than twice.
+    ///
+    /// Correct the client.
     BadRequest {
         label: "bad-request", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
         title: "The request breaks HTTP's rules.", cause: Cause::Request,
     }
-    /// The client has not sent more of the request body for too long.
+    /// The request body has paused for `body_timeout`, or the request has lost its
+    /// [slot](docs/reference/limits.md#request-slots).
+    ///
+    /// Correct the client.
     RequestTimeout {
         label: "request-timeout", status: 408, grpc_status: DEADLINE_EXCEEDED,
         proxy_error: "http_request_error", title: "The request's body was not received in time.",
         cause: Cause::Request,
     }
-    /// The headers of the request exceed their limits.
+    /// The headers exceed a limit.
+    ///
+    /// Correct the client.
     HeadersTooLarge {
         label: "headers-too-large", status: 431, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_error", title: "The request's headers exceed the limit.",
         cause: Cause::Request,
     }
-    /// The request's body is longer than the tenant's limit.
+    /// The body exceeds `limits.body_bytes_max`.
+    ///
+    /// Raise the limit.
     BodyTooLarge {
         label: "body-too-large", status: 413, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_error", title: "The request's body exceeds the tenant's limit.",
         cause: Cause::Request,
     }
-    /// The gateway does not forward this method or upgrade.
+    /// Nodes do not forward this method, transfer coding or upgrade.
+    ///
+    /// See the [list of causes](docs/reference/refusals.md#unsupported-requests).
     NotSupported {
         label: "not-supported", status: 501, grpc_status: UNIMPLEMENTED, proxy_error: "http_request_denied",
         title: "This method or upgrade is not forwarded.", cause: Cause::Pool,
     }
-    /// No connection to a backend could be made.
+    /// The node cannot connect to a backend. This includes a wrong certificate name or protocol, a missing file for
+    /// `secret_headers`, and a pool that is still empty after
+    /// [`wait_for_backends`](docs/reference/discovery.md#scale-from-zero).
+    ///
+    /// Check the backends.
     BackendUnreachable {
         label: "backend-unreachable", status: 502, grpc_status: UNAVAILABLE,
         proxy_error: "connection_refused", title: "No connection to a backend could be made.",
         cause: Cause::BackendConnection, retry_after: SOON, unprocessed: true,
     }
-    /// The connection to the backend broke, or its response was not valid HTTP.
+    /// The connection to the backend broke, or the response was not valid HTTP. The backend may have processed the
+    /// request.
+    ///
+    /// Check the backend's log.
     BackendFailed {
         label: "backend-failed", status: 502, grpc_status: UNAVAILABLE,
         proxy_error: "http_response_incomplete",
         title: "The backend's connection broke, or its response was not valid HTTP.", cause: Cause::Backend,
     }
-    /// The backend did not respond in time.
+    /// The backend did not respond within `response_timeout`. It may have processed the request.
+    ///
+    /// Check the backend.
     BackendTimeout {
         label: "backend-timeout", status: 504, grpc_status: DEADLINE_EXCEEDED,
         proxy_error: "http_response_timeout", title: "The backend did not respond in time.",
         cause: Cause::BackendTime,
     }
-    /// There was no response within the tenant's time limit.
+    /// There was no response within `limits.request_timeout`. A backend may have processed the request.
+    ///
+    /// Check the backend.
     DeadlineExceeded {
         label: "deadline-exceeded", status: 504, grpc_status: DEADLINE_EXCEEDED,
         proxy_error: "http_response_timeout",
         title: "There was no response within the tenant's time limit.", cause: Cause::Request,
     }
-    /// The tunnel to the serving node broke, and a backend may have the request, which must not be sent
-    /// again.
+    /// The tunnel to the serving node broke. A backend may have processed the request, so the edge node
+    /// [could not repeat it](docs/reference/at-most-once.md#without-a-proof).
+    ///
+    /// Check whether the serving node is [suspected or unreachable](docs/guides/runbooks.md#node-suspected).
     TunnelLost {
         label: "tunnel-lost", status: 502, grpc_status: UNAVAILABLE, proxy_error: "connection_terminated",
         title: "The serving node was lost, and may have processed the request.", cause: Cause::Node,
     }
-    /// The serving node did not say in time whether it accepts the request.
+    /// The serving node did not say in time whether it accepts the request. A backend may have processed the request.
+    ///
+    /// Check whether the serving node is [suspected or unreachable](docs/guides/runbooks.md#node-suspected).
     TunnelTimeout {
         label: "tunnel-timeout", status: 504, grpc_status: DEADLINE_EXCEEDED,
         proxy_error: "connection_timeout",
         title: "The serving node did not respond in time, and may have processed the request.", cause: Cause::Node,
     }
-    /// The request is a step of the NTLM handshake, which would authenticate a backend connection that
-    /// clients share.
+    /// [NTLM](docs/reference/ingress.md#windows-authentication) cannot be forwarded, because it would authenticate a
+    /// backend connection that clients share.
+    ///
+    /// Use Kerberos.
     NtlmNotSupported {
         label: "ntlm-not-supported", status: 501, grpc_status: UNIMPLEMENTED,
         proxy_error: "http_request_denied",
         title: "NTLM authentication is not supported; use Kerberos or another scheme.",
         cause: Cause::Request,
     }
-    /// The request exceeds one of the tenant's budgets.
+    /// A [rate limit](docs/reference/budgets.md#rejections) or a [quota](docs/reference/quotas.md#responses) is used
+    /// up.
+    ///
+    /// Wait for the time in `Retry-After`.
     BudgetExceeded {
         label: "budget-exceeded", status: 429, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_denied", title: "The request exceeds a budget of the tenant.",
         cause: Cause::Request,
     }
-    /// The node has no lease for a strict budget.
+    /// The node cannot get a share of a strict rate limit or quota from the leader.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#budget-without-a-lease).
     BudgetUnavailable {
         label: "budget-unavailable", status: 429, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_denied", title: "This node has no share of a strict budget now.",
         cause: Cause::Request,
     }
-    /// The client's address is denied or not allowed.
+    /// The client's [network](docs/reference/request-policies.md#networks) is denied or not allowed, or its proxy
+    /// reports no address.
+    ///
+    /// Run `graticule why --ip`.
     NetworkNotPermitted {
         label: "network-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "Requests from this network are not permitted.",
         cause: Cause::Request,
     }
-    /// The request needs a key, token or certificate, and has no valid one.
+    /// The request has no valid key, token or certificate.
+    ///
+    /// See `consumer_fault` in the [access log](docs/reference/consumers.md#refusals).
     ConsumerUnknown {
         label: "consumer-unknown", status: 401, grpc_status: UNAUTHENTICATED,
         proxy_error: "http_request_denied", title: "The request has no valid credentials.",
         cause: Cause::Request,
     }
-    /// The key or token is valid apart from its age.
+    /// The key or token has expired.
+    ///
+    /// Renew the key or token.
     ConsumerExpired {
         label: "consumer-expired", status: 401, grpc_status: UNAUTHENTICATED,
         proxy_error: "http_request_denied", title: "The key or token has expired.", cause: Cause::Request,
     }
-    /// The access rules do not name the consumer, or it lacks a scope or claim.
+    /// The [access rules](docs/reference/consumers.md#access) exclude this consumer, or it may not use this
+    /// [model](docs/reference/models.md#models-of-a-consumer).
+    ///
+    /// Run `graticule why --consumer`.
     ConsumerNotPermitted {
         label: "consumer-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "These credentials do not permit this request.",
         cause: Cause::Request,
     }
-    /// The node lacks the issuer's key to verify the token with, and cannot fetch it now.
+    /// The node lacks the issuer's key for this token, and cannot fetch it now.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#issuer-keys-are-old).
     IssuerUnavailable {
         label: "issuer-unavailable", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable", title: "The key of the token's issuer is not available now.",
         cause: Cause::Request, retry_after: SOON,
     }
-    /// The external authorizer gave no response.
+    /// The [authorizer](docs/reference/request-policies.md#forward-authentication) did not respond.
+    ///
+    /// Check its pool.
     AuthorizerUnavailable {
         label: "authorizer-unavailable", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable", title: "The tenant's authorizer did not respond.",
         cause: Cause::Region, retry_after: SOON, unprocessed: true,
     }
-    /// The request's score has reached the threshold of the tenant's firewall.
+    /// The request's [WAF](docs/reference/waf.md) score has reached the threshold.
+    ///
+    /// Run `graticule waf explain` with the request id.
     WafBlocked {
         label: "waf-blocked", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "The firewall has blocked this request.",
         cause: Cause::Request,
     }
-    /// The firewall's engine cannot parse the request.
+    /// The WAF cannot parse the request, or the request has too many fields.
+    ///
+    /// Correct the request, or use `skip_fields` or `body = false`.
     WafUnreadable {
         label: "waf-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
         title: "The firewall cannot read this request: it is malformed or has too many fields.",
         cause: Cause::Request,
     }
-    /// The firewall has to inspect a body that has a content coding.
+    /// The WAF cannot inspect a compressed body.
+    ///
+    /// Send it uncompressed, or use `body = false`.
     WafBodyEncoded {
         label: "waf-body-encoded", status: 415, grpc_status: UNIMPLEMENTED,
         proxy_error: "http_request_error", title: "The firewall does not accept compressed bodies.",
         cause: Cause::Request,
     }
-    /// No engine of the firewall gave a verdict.
+    /// No WAF engine answered in time.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#firewall-engine-down).
     WafUnavailable {
         label: "waf-unavailable", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable", title: "The firewall cannot inspect this request now.",
         cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
-    /// No engine of the firewall gave a verdict on a later field of an upload, of which a backend may have the beginning.
+    /// The WAF failed partway through an upload, of which a backend may have the beginning.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#firewall-engine-down).
     WafInterrupted {
         label: "waf-interrupted", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
         cause: Cause::Request, retry_after: SOON,
     }
-    /// The description of the route's API does not permit the request. The status can also be 404, 405 or 415.
+    /// The [OpenAPI description](docs/reference/openapi.md#refusals) forbids the request. The status can also be 404,
+    /// 405 or 415.
+    ///
+    /// Correct what `errors` in the response points at.
     RequestInvalid {
         label: "request-invalid", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
         title: "The request does not match the description of the API.", cause: Cause::Request,
     }
-    /// Rules for fields apply to the request, and cannot read its body.
+    /// The [rules for fields](docs/reference/fields.md#requests) cannot read the request.
+    ///
+    /// Send JSON with its media type, or use `pass_types`.
     RequestUnreadable {
         label: "request-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
         title: "This route accepts only unambiguous JSON in UTF-8, with a JSON media type.",
         cause: Cause::Request,
     }
-    /// Rules for fields apply to the backend's response, and cannot read its body. Another backend would send the same.
+    /// The [rules for fields](docs/reference/fields.md#responses) cannot read the backend's response.
+    ///
+    /// Check the backend, `pass_types` and `body_bytes_max`.
     ResponseUnreadable {
         label: "response-unreadable", status: 502, grpc_status: INTERNAL, proxy_error: "http_protocol_error",
         title: "The backend has responded, but the rules for fields cannot read the response.",
         cause: Cause::Request,
     }
-    /// The path and query of the request exceed their limit.
+    /// Path and query exceed 16 KiB.
+    ///
+    /// Correct the client.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_error", title: "The request's path and query exceed the limit.",
         cause: Cause::Request,
     }
-    /// The tenant has `suspended = true`.
+    /// The tenant is [suspended](docs/reference/plans.md#suspended-tenants).
+    ///
+    /// Remove `suspended`.
     TenantSuspended {
         label: "tenant-suspended", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "This tenant is suspended.", cause: Cause::Request,
     }
-    /// The region, edge or provider of a request in flight is no longer permitted.
+    /// The region, edge or provider of a [request in flight](docs/reference/open-connections.md) is no longer
+    /// permitted, or its rules are no longer confirmed.
+    ///
+    /// Retry if that is safe.
     RulesChanged {
         label: "rules-changed", status: 503, grpc_status: UNAVAILABLE, proxy_error: "connection_terminated",
         title: "The tenant's rules have changed while the request was in flight.", cause: Cause::Region,
         retry_after: SOON,
     }
-    /// An operator has closed the connections of the tenant or consumer.
+    /// An operator has [ended](docs/reference/open-connections.md#disconnect-a-tenant) the request.
+    ///
+    /// Retry if that is safe.
     Disconnected {
         label: "disconnected", status: 503, grpc_status: UNAVAILABLE, proxy_error: "connection_terminated",
         title: "An operator has ended this request.", cause: Cause::Request, retry_after: SOON,
     }
-    /// No target of the requested model may get the prompt.
+    /// The rules permit no [provider](docs/reference/models.md#residency) of the model.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#provider-fails).
     ProviderNotPermitted {
         label: "provider-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "The tenant's rules permit no provider of this model.",
         cause: Cause::Request,
     }
-    /// The node has no key for the permitted targets, or cannot connect to them.
+    /// No node has a key for a permitted provider and reaches it.
+    ///
+    /// See the [runbook](docs/guides/runbooks.md#provider-fails).
     ProviderUnavailable {
         label: "provider-unavailable", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable", title: "No permitted provider of this model is available.",
         cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
-    /// The credentials are those of a consumer with `pending = true`.
+    /// The consumer [awaits approval](docs/reference/plans.md#pending-consumers).
+    ///
+    /// Remove `pending`.
     ConsumerPending {
         label: "consumer-pending", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "These credentials have not been approved yet.",
         cause: Cause::Request,
     }
-    /// The sunset of a deprecated route has passed.
+    /// The [sunset](docs/reference/plans.md#deprecated-routes) of the route has passed.
+    ///
+    /// Use the route that replaces it.
     RouteRetired {
         label: "route-retired", status: 410, grpc_status: UNIMPLEMENTED,
         proxy_error: "http_request_denied", title: "This route has been retired.", cause: Cause::Request,
     }
-    /// For longer than the tenant's `unconfirmed_max`, the node has not confirmed that its documents are current.
+    /// The node has not confirmed within the tenant's
+    /// [`unconfirmed_max`](docs/reference/confirmations.md#limit-the-time-without-confirmation) that its rules are
+    /// current, or it has started without the list of a [feed](docs/reference/request-policies.md#feeds).
+    ///
+    /// Use another node; see the [runbook](docs/guides/runbooks.md#rules-unconfirmed).
     RulesUnconfirmed {
         label: "rules-unconfirmed", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable",
         title: "This node cannot confirm that the tenant's rules are current.", cause: Cause::Node,
         retry_after: SOON,
     }
-    /// Only the tenant's primary may serve the request, and it is not usable or not permitted.
+    /// Only the [primary](docs/reference/primary.md) may serve the request, and it is down, has no pool or is not
+    /// permitted.
+    ///
+    /// Run `graticule why`; repair the region, or move the tenant.
     PrimaryUnavailable {
         label: "primary-unavailable", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "destination_unavailable",
         title: "The tenant's primary region cannot serve this request now.", cause: Cause::Region,
         retry_after: SOON, unprocessed: true,
     }
-    /// The tenant's writes are held, or the edge and the serving node disagree about its primary.
+    /// The request could not [wait for a hold or a move](docs/reference/primary.md#during-a-hold) any longer.
+    ///
+    /// Retry; move or release the tenant.
     PrimaryHeld {
         label: "primary-held", status: 503, grpc_status: UNAVAILABLE, proxy_error: "destination_unavailable",
         title: "The tenant's primary is on hold, and the request can wait no longer.", cause: Cause::Region,
         retry_after: SOON, unprocessed: true,
     }
-    /// A hold or a move has ended a request in flight.
+    /// A hold or a move has [ended the request](docs/reference/primary.md#requests-in-flight).
+    ///
+    /// Retry if that is safe.
     PrimaryChanged {
         label: "primary-changed", status: 503, grpc_status: UNAVAILABLE, proxy_error: "connection_terminated",
         title: "The tenant's primary was held or moved while the request was in flight.",
         cause: Cause::Request, retry_after: SOON,
     }
-    /// A backend, an authorizer or a token names a pin that the tenant lacks, or the header cannot be read.
+    /// A backend, an authorizer or a token names a [pin](docs/reference/pins.md) that the tenant lacks, or the header
+    /// is malformed.
+    ///
+    /// Correct the application, or add the pin to `pins`.
     PinInvalid {
         label: "pin-invalid", status: 502, grpc_status: INTERNAL, proxy_error: "destination_not_found",
         title: "The header of the application is malformed, or names no pin of this tenant.", cause: Cause::Request,
     }
-    /// The request's pin is outside of what the tenant's rules or the pin of its credential permit.
+    /// The tenant's rules, or the pin of the request's credential,
+    /// [forbid its pin](docs/reference/pins.md#a-pin-only-narrows).
+    ///
+    /// Run `graticule why --pin`.
     PinForbidden {
         label: "pin-forbidden", status: 403, grpc_status: PERMISSION_DENIED, proxy_error: "http_request_denied",
         title: "The request is pinned to regions that its rules forbid.", cause: Cause::Request,
     }
-    /// The client has sent a header that only backends may send.
+    /// The client has sent `x-graticule-replay` or `x-graticule-pin`.
+    ///
+    /// Leave the header out.
     PinForged {
         label: "pin-forged", status: 400, grpc_status: PERMISSION_DENIED, proxy_error: "http_request_denied",
         title: "Only the application can pin or replay a request.", cause: Cause::Request,
     }
-    /// Backends have handed the request back more often than the edge node follows.
+    /// Backends have [handed the request back](docs/reference/pins.md#handing-a-request-back) three times.
+    ///
+    /// Make the regions agree where the user lives.
     ReplayLoop {
         label: "replay-loop", status: 508, grpc_status: INTERNAL, proxy_error: "proxy_loop_detected",
         title: "Each region has handed the request to another.", cause: Cause::Request,
     }
-    /// A backend has handed a request back after more of its body was sent than the edge node has kept.
+    /// A backend has handed the request back after reading more of the body than the edge node
+    /// [has kept](docs/reference/pins.md#bodies).
+    ///
+    /// Retry; hand requests back before reading their bodies.
     ReplayTooLarge {
         label: "replay-too-large", status: 503, grpc_status: UNAVAILABLE, proxy_error: "proxy_internal_response",
         title: "The request belongs to another region, and its body is too large to be sent again.",

@@ -62,7 +62,7 @@ const COUNTERS: [Row; 7] = [
     ("graticule_model_failures_total", "Attempts at a model that failed.", |meter| &meter.failures, 1.0),
     (
         "graticule_model_avoided_total",
-        "Requests that passed over a model because it rests.",
+        "Requests that skipped a model in cooldown.",
         |meter| &meter.avoided,
         1.0,
     ),

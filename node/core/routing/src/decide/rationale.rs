@@ -83,37 +83,41 @@ pub struct Candidate {
 
 /// The result of evaluating a region. The reasons against it are in the order in which they are checked.
 /// `into_str` returns the verdict's label for the admin API, logs and metrics. Labels are stable across versions.
+/// `.ci/generate-docs` copies the comments of the variants to docs/generated/refusals.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::Display, strum::VariantArray)]
 #[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Verdict {
     /// The request goes here.
     Chosen,
-    /// The tenant's rules do not permit it.
+    /// The tenant's residency rules forbid the region.
     Forbidden,
-    /// The tenant has no pool there.
+    /// The tenant has no pool in the region.
     NoPool,
-    /// Only the tenant's primary may serve the request, and that is another region. Or a failover has retired this one.
+    /// Only the tenant's [primary](docs/reference/primary.md) may serve the request, or a failover has
+    /// [retired](docs/guides/primary.md#bring-the-region-back) the region.
     Standby,
-    /// This request has already failed there.
+    /// This request has already failed in the region.
     Tried,
-    /// No node there has a healthy backend for the tenant.
+    /// No node of the region has both a healthy backend and, if required, a
+    /// [WAF engine](docs/reference/waf.md#engines).
     NoHealthyBackend,
-    /// Its nodes have not responded in time.
+    /// The region's nodes have left probes or requests unanswered.
     Suspect,
-    /// Its nodes are draining.
+    /// The region's nodes are shutting down.
     Draining,
-    /// There is no tunnel to a node there.
+    /// There is no tunnel to a node of the region.
     Unreachable,
-    /// It is able to serve, but only by cordoned nodes or against a dial, unlike the chosen region.
+    /// The region's usable nodes are [cordoned](docs/guides/cordon.md), or a dial moves most such requests.
     Cordoned,
-    /// It would be chosen, but serves so badly that the request is spilled.
+    /// The region would be chosen, but most such requests are [spilled](docs/reference/graded-health.md) to another
+    /// region.
     Degraded,
-    /// It is able to serve, but a region of an earlier tier is, too.
+    /// The region is a fallback, and a preferred region is usable.
     LaterTier,
-    /// It is able to serve, but over its hard limit of load, while the chosen region is not.
+    /// The region is over its hard limit of load, unlike the chosen region.
     Overloaded,
-    /// It is able to serve, but another region of its tier is preferred: its cost is lower, or was for
-    /// long enough.
+    /// Another region of the same tier is nearer by round trip and load, or was nearer and is still
+    /// [about as near](docs/reference/limits.md#load).
     CostsMore,
 }
 

@@ -78,7 +78,7 @@ pub(super) fn write_tunnels(summaries: &[PathSummary], page: &mut Exposition) {
 pub(super) fn write_detours(detours: &Detours, page: &mut Exposition) {
     let help = "Bytes of datagrams that this node has forwarded between two other nodes.";
     page.counter("graticule_detour_forwarded_bytes_total", help, detours.forwarded_bytes() as f64);
-    let help = "Bytes of datagrams that it has dropped instead, because of detours.mbit_max.";
+    let help = "Bytes between two other nodes that this node has dropped because of detours.mbit_max.";
     page.counter("graticule_detour_dropped_bytes_total", help, detours.dropped_bytes() as f64);
 }
 

@@ -96,8 +96,8 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
     let help = "Whether clocks drift or two processes use this node's name: 1 or 0.";
     page.gauge("graticule_lease_assumption_violated", help, status.violation.is_some().into());
     for (name, help, counter) in [
-        ("graticule_lease_asks_total", "Asks for leases that were sent to other nodes.", &leases.asks),
-        ("graticule_lease_bytes_total", "Size of the answered asks and their answers.", &leases.bytes),
+        ("graticule_lease_asks_total", "Lease requests that were sent to other nodes.", &leases.asks),
+        ("graticule_lease_bytes_total", "Size of lease requests and their answers.", &leases.bytes),
     ] {
         page.counter(name, help, counter.load(Ordering::Relaxed) as f64);
     }

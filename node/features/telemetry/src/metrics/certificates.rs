@@ -16,7 +16,7 @@ pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) 
     }
     page.gauges(
         "graticule_ingress_certificate_lifetime_seconds",
-        "The whole time for which the same certificates are valid.",
+        "The whole time for which certificates for clients are valid.",
     );
     for (pair, validity) in &expiries {
         page.sample(&[("pair", pair)], validity.lifetime_s() as f64);
