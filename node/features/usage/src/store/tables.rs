@@ -71,19 +71,14 @@ impl<'t> Tables<'t> {
         for (period, key, amounts) in batch.usage.entries() {
             let name = open_key(key);
             let free = key.plan.as_ref().is_some_and(|plan| batch.free_plans.contains(plan));
-            let mut record = match self.take_open(&name, period, free)? {
-                Some(record) => record,
-                None if self.open.len()? < OPEN_RECORDS_MAX => {
-                    StoredRecord { free, ..new_record(key, period, origin, random) }
-                }
-                None => {
+            if !self.add_to_open(&name, period, free, amounts)? {
+                if self.open.len()? >= OPEN_RECORDS_MAX {
                     lost += amounts;
                     continue;
                 }
-            };
-            record.period = record.period.joined(period);
-            record.amounts += amounts;
-            self.open.insert(name.as_str(), encode(&record).as_slice())?;
+                let record = StoredRecord { free, amounts, ..new_record(key, period, origin, random) };
+                self.open.insert(name.as_str(), encode(&record).as_slice())?;
+            }
             self.add_to_total(&total_key(period, key), amounts)?;
             if key.plan.is_some() {
                 self.add_to_total(&plan_total_key(period, key), amounts)?;
@@ -149,21 +144,27 @@ impl<'t> Tables<'t> {
         Ok(self.totals.retain_in(..oldest.as_str(), |_, _| false)?)
     }
 
-    /// Removes and returns the open record that usage of `period` is added to. A record of another period,
-    /// or that differs in being `free`, is completed instead, unless there is no room for it.
-    fn take_open(
+    /// Adds to an open record, and returns whether there is one. A record of another period, or that differs in being `free`,
+    /// is completed instead, unless there is no room for it.
+    fn add_to_open(
         &mut self,
         name: &str,
         period: Period,
         free: bool,
-    ) -> Result<Option<StoredRecord>, UsageError> {
-        let stored = self.open.remove(name)?.map(|record| decode::<StoredRecord>(record.value()));
-        let Some(record) = stored.transpose()? else { return Ok(None) };
+        amounts: Amounts,
+    ) -> Result<bool, UsageError> {
+        let Some(mut stored) = self.open.get_mut(name)? else { return Ok(false) };
+        let mut record = decode::<StoredRecord>(stored.value())?;
         if (record.period == period && record.free == free) || self.complete.len()? >= self.records_max {
-            return Ok(Some(record));
+            record.period = record.period.joined(period);
+            record.amounts += amounts;
+            stored.insert(encode(&record).as_slice())?;
+            return Ok(true);
         }
+        drop(stored);
+        self.open.remove(name)?;
         self.append(&encode(&record))?;
-        Ok(None)
+        Ok(false)
     }
 
     fn append(&mut self, record: &[u8]) -> Result<(), UsageError> {
@@ -178,10 +179,12 @@ impl<'t> Tables<'t> {
     }
 
     fn add_to_total(&mut self, key: &str, amounts: Amounts) -> Result<(), UsageError> {
-        let stored = self.totals.get(key)?.map(|total| decode::<Amounts>(total.value()));
-        let mut total = stored.transpose()?.unwrap_or_default();
-        total += amounts;
-        self.totals.insert(key, encode(&total).as_slice())?;
+        if let Some(mut stored) = self.totals.get_mut(key)? {
+            let mut total = decode::<Amounts>(stored.value())?;
+            total += amounts;
+            return Ok(stored.insert(encode(&total).as_slice())?);
+        }
+        self.totals.insert(key, encode(&amounts).as_slice())?;
         Ok(())
     }
 }
