@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
-from . import commands, terraform
+from . import api, commands, metrics, problems, refusals, running_node, terraform
 
 ROOT = Path(__file__).resolve().parents[4]
 DIRECTORY = ROOT / "docs/generated"
@@ -37,4 +37,13 @@ def check() -> Iterator[str]:
 def render() -> dict[Path, str]:
     notice = f"<!-- Do not edit this page. Change its source, and run {COMMAND}. -->"
     pages = {"commands.md": commands.page(), "terraform.md": terraform.page(ROOT / "terraform/modules")}
+    node = running_node.ask()
+    pages |= {
+        "admin-api.md": api.admin_page(node.openapi),
+        "tenant-api.md": api.tenant_page(node.openapi),
+        "api-errors.md": api.errors_page(ROOT),
+        "metrics.md": metrics.page(ROOT, node.metrics),
+        "problems.md": problems.page(ROOT),
+        "refusals.md": refusals.page(ROOT),
+    }
     return {DIRECTORY / name: "\n\n".join([notice, *blocks]) + "\n" for name, blocks in pages.items()}
