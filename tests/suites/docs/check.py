@@ -1,5 +1,6 @@
 """Checks the manual against the repository and the programs in PATH. `.ci/checks/docs` runs it."""
 
+import json
 import re
 import shutil
 import signal
@@ -17,6 +18,11 @@ import tutorial
 ROOT = Path(__file__).resolve().parents[3]
 REFERENCE = ROOT / "docs/reference"
 SKIPPED = 77  # as in .ci/lib.sh
+# The complete example need not have these keys. Most concern plans, the tenant API or other kinds of services.
+NOT_IN_EXAMPLE = {
+    *("billing_change", "deprecated", "domains", "metadata", "owner", "plan", "proofs", "top_ups", "values", "weight"),
+    *("acme", "forward_http", "listener", "mode", "portal_epoch", "suspended", "unconfirmed_max", "within_plan"),
+}
 TEMPLATE_VALUES = {
     "id": "tenant",
     "allow": "country:DE",
@@ -27,14 +33,14 @@ TEMPLATE_VALUES = {
 
 
 def check_example():
-    """The complete example is valid, and has every key of a tenant."""
+    """The complete example is valid, and has every key of a tenant and of a route, apart from NOT_IN_EXAMPLE."""
     example = ROOT / "docs/examples/complete"
     result = run(["graticule", "check", str(example)])
     if result.returncode != 0 or result.stderr:
         yield f"the complete example has errors or warnings:\n{result.stderr}"
     text = re.sub(r"#.*", "", (example / "tenants/shop.toml").read_text())
-    section = (REFERENCE / "tenant.md").read_text().split("\n## ")[1]
-    for key in table_keys(section, "key|policy"):
+    tenant = json.loads(run(["graticule", "schema", "tenant"]).stdout)["properties"]
+    for key in sorted({*tenant, *tenant["route"]["items"]["properties"]} - NOT_IN_EXAMPLE):
         if not re.search(rf"^\[*{key}\b", text, re.MULTILINE):
             yield f"the complete example lacks `{key}`"
 
@@ -57,21 +63,19 @@ def check_terraform():
 
 
 def check_keys():
-    """The overview of a tenant names every key that a page about its tables describes."""
-    overview = (REFERENCE / "tenant.md").read_text().split("\n## ")[1]
-    for page in "tenant", "pools", "budgets", "consumers", "request-policies":
-        for key in table_keys((REFERENCE / f"{page}.md").read_text(), "key"):
-            if f"`{key}`" not in overview:
-                yield f"the overview in docs/reference/tenant.md lacks `{key}` of {page}.md"
+    """Every key that a page about a tenant's tables describes is in the generated pages, and so exists."""
+    known = "".join((ROOT / f"docs/generated/{page}-keys.md").read_text() for page in ("tenant", "plan", "fleet"))
+    for page in "pools", "budgets", "consumers", "request-policies":
+        for key in table_keys((REFERENCE / f"{page}.md").read_text()):
+            if f"| `{key}` |" not in known:
+                yield f"docs/reference/{page}.md describes `{key}`, which no schema has"
 
 
-def table_keys(text, heading):
-    """Returns the keys in the first column of all tables whose first heading matches `heading`."""
-    tables = re.findall(rf"^\| (?:{heading}) \|.*\n((?:\|.*\n)+)", text, re.MULTILINE)
+def table_keys(text):
+    """Returns the keys in the first column of all tables whose first heading is `key`."""
+    tables = re.findall(r"^\| key \|.*\n((?:\|.*\n)+)", text, re.MULTILINE)
     cells = [row.split("|")[1] for table in tables for row in table.splitlines()]
-    keys = [key for cell in cells for key in re.findall(r"`(\w+)`", cell)]
-    assert keys, f"no table of keys in: {text[:40]}"
-    return keys
+    return [key for cell in cells for key in re.findall(r"`(\w+)`", cell)]
 
 
 def run(command):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
-from . import commands, terraform
+from . import commands, keys, terraform
 
 ROOT = Path(__file__).resolve().parents[4]
 DIRECTORY = ROOT / "docs/generated"
@@ -37,4 +37,5 @@ def check() -> Iterator[str]:
 def render() -> dict[Path, str]:
     notice = f"<!-- Do not edit this page. Change its source, and run {COMMAND}. -->"
     pages = {"commands.md": commands.page(), "terraform.md": terraform.page(ROOT / "terraform/modules")}
+    pages |= keys.pages()
     return {DIRECTORY / name: "\n\n".join([notice, *blocks]) + "\n" for name, blocks in pages.items()}

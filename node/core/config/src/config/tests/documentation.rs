@@ -1,56 +1,26 @@
-//! Checks that docs/reference/node-configuration.md has all settings, with their defaults.
-
-use std::collections::{BTreeMap, BTreeSet};
-
-use graticule_node_reader::forms;
+//! Checks that the defaults in docs/generated/node-keys.md are those that the reader applies.
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../../../docs/reference/node-configuration.md");
+const PAGE: &str = include_str!("../../../../../../docs/generated/node-keys.md");
 
-/// Returns the table, the key and the default value of every documented setting.
-fn documented_settings() -> Vec<(&'static str, &'static str, &'static str)> {
+/// Returns the table, the key and the default of every setting whose default is a value, and not a description.
+fn documented_defaults() -> Vec<(&'static str, &'static str, &'static str)> {
     let mut table = "";
     let mut settings = Vec::new();
     for line in PAGE.lines() {
-        if line.starts_with('#') {
-            table = line.split(['[', ']']).nth(1).unwrap_or_default();
+        if line.starts_with("##") {
+            table = line.split_once('`').map_or("", |(_, path)| path.trim_matches(['`', '[', ']']));
         }
-        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-        if let [keys, _, defaults, _] = cells[..]
-            && keys.starts_with('`')
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        if let [_, key, _, default, ..] = cells[..]
+            && let ["", value, ""] = default.split('`').collect::<Vec<_>>()[..]
         {
-            let keys = keys.split(", ").map(|key| key.trim_matches('`'));
-            settings.extend(keys.zip(defaults.split(", ")).map(|(key, default)| (table, key, default)));
+            settings.push((table, key.trim_matches('`'), value));
         }
     }
+    assert!(settings.len() > 50, "{settings:?}");
     settings
-}
-
-/// Returns the keys that a table may have.
-fn known_keys(table: &str) -> BTreeSet<String> {
-    let names = table.split('.').filter(|name| !name.is_empty());
-    let shape = names.fold(forms::table(NodeConfig::KEYS), |outer, name| outer.of_key(name).unwrap());
-    shape.keys.iter().map(|key| key.name.to_owned()).collect()
-}
-
-#[test]
-fn every_setting_is_documented() {
-    let mut documented = BTreeMap::<&str, BTreeSet<String>>::new();
-    for (table, key, _) in documented_settings() {
-        documented.entry(table).or_default().insert(key.to_owned());
-        let (parent, name) = table.rsplit_once('.').unwrap_or(("", table));
-        if !parent.is_empty() {
-            documented.entry("").or_default().insert(parent.to_owned());
-        }
-        if !name.is_empty() {
-            documented.entry(parent).or_default().insert(name.to_owned());
-        }
-    }
-    assert!(documented.len() > 10, "{documented:?}");
-    for (table, keys) in documented {
-        assert_eq!(keys, known_keys(table), "[{table}]");
-    }
 }
 
 #[test]
@@ -63,14 +33,14 @@ fn documented_defaults_are_those_of_missing_settings() {
         "{text}{registries}[archive]\nurl = 'a'\nsecret_file = 's'\n[history]\nroot = ['{ROOT_KEY}']\n"
     );
     let defaults = read(text);
-    for (table, key, default) in documented_settings() {
-        // The default of `mesh.advertise` is another setting. Descriptions of defaults are not quoted.
-        if !default.starts_with('`') || key == "advertise" {
+    for (table, key, default) in documented_defaults() {
+        // The default of `mesh.advertise` is another setting, and this node has no `[acme]`.
+        if key == "advertise" || table == "acme" {
             continue;
         }
         let name = if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") };
-        let value = default.trim_matches(['`', '"', '[', ']']);
-        let (config, found) = parse_with(text, &[(&name, value)]);
+        let value = default.replace(['"', '[', ']', ' '], "");
+        let (config, found) = parse_with(text, &[(&name, &value)]);
         assert_eq!(config.as_ref(), Some(&defaults), "{name}: {found}");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests the limits of settings against the ranges in `docs/reference/node-configuration.md`.
+//! Tests the limits of settings against the ranges in `docs/generated/node-keys.md`.
 
 use super::*;
 

@@ -1,16 +1,73 @@
-//! Checks that a change of any setting in the reference of fleets, tenants and pools is reported.
+//! Checks that a change of any main setting of fleets, tenants and pools is reported.
 
 use std::collections::BTreeSet;
 
+use graticule_node_reader::shape::Shape;
+
 use super::*;
+use crate::document::{fleet_shape, tenant_shape};
+use crate::rules::POLICIES;
 
-const PAGE: &str = concat!(
-    include_str!("../../../../../../../docs/reference/fleet.md"),
-    include_str!("../../../../../../../docs/reference/tenant.md"),
-    include_str!("../../../../../../../docs/reference/pools.md"),
-);
+const PAGE: &str = include_str!("../../../../../../../docs/reference/pools.md");
 
-/// Returns the section and name of every documented key.
+/// The paths of the tables in `fleet.toml` whose keys need a case.
+const FLEET_TABLES: &[&str] = &["", "regions", "signers", "dns", "detours"];
+
+/// The tables of a tenant whose keys need a case, each with its section in [`CASES`] and its path.
+const TENANT_TABLES: &[(&str, &str)] = &[
+    ("tenants/*.toml", ""),
+    ("Matching requests", "match"),
+    ("Residency", "residency"),
+    ("Residency by client country", "residency.client"),
+    ("Residency by path", "route"),
+    ("Routing rules", "content"),
+    ("Primary region", "primary"),
+    ("Developer portal", "portal"),
+    ("Sign-in to the portal", "portal.sign_in"),
+    ("Other settings", "limits"),
+];
+
+/// The keys of those tables that have no case here, by section. Request policies need none either.
+#[rustfmt::skip]
+const WITHOUT_CASE: &[(&str, &[&str])] = &[
+    ("fleet.toml", &["plans", "pools", "readmit"]),
+    ("tenants/*.toml", &[
+        "acme", "billing_change", "consumers", "domains", "forward_http", "listener", "metadata", "mode", "owner",
+        "plan", "portal_epoch", "proofs", "redirect_host", "suspended", "top_ups", "unconfirmed_max", "values",
+        "weight", "within_plan",
+    ]),
+    ("Matching requests", &["api_key", "claim", "port"]),
+    ("Sign-in to the portal", &["callback_host", "readmit"]),
+];
+
+/// Returns the section and name of every key in [`FLEET_TABLES`] and [`TENANT_TABLES`].
+fn declared_keys() -> BTreeSet<(&'static str, &'static str)> {
+    let fleet = FLEET_TABLES.iter().map(|&path| ("fleet.toml", table_at(fleet_shape(), path)));
+    let tenant = TENANT_TABLES.iter().map(|&(section, path)| (section, table_at(tenant_shape(), path)));
+    let mut found = BTreeSet::new();
+    for (section, table) in fleet.chain(tenant) {
+        found.extend(table.keys.iter().map(|key| (section, key.name)));
+    }
+    found
+}
+
+/// Returns the table at a dotted path, which leaves out the indices of lists and the names of members.
+fn table_at(document: Shape, path: &str) -> Shape {
+    path.split_terminator('.').fold(document, |outer, name| {
+        let mut shape = outer.of_key(name).unwrap();
+        let inner = shape.item.take().or_else(|| shape.member.take());
+        inner.map_or(shape, |inner| *inner)
+    })
+}
+
+fn needs_case(section: &str, key: &str) -> bool {
+    let is_policy = POLICIES.iter().any(|policy| policy.declared.name == key);
+    let may_have_policies = matches!(section, "tenants/*.toml" | "Residency by path" | "Routing rules");
+    let is_listed = WITHOUT_CASE.iter().any(|&(listed, keys)| listed == section && keys.contains(&key));
+    !(is_listed || (is_policy && may_have_policies))
+}
+
+/// Returns the section and name of every documented key of a pool.
 fn documented_keys() -> BTreeSet<(&'static str, &'static str)> {
     let mut section = "";
     let mut is_table_of_keys = false;
@@ -50,9 +107,12 @@ fn change_of_every_documented_setting_is_reported() {
 }
 
 #[test]
-fn every_documented_key_has_a_case() {
+fn every_key_has_a_case() {
     let cases: BTreeSet<_> = cases().map(|(section, case)| (section, case.0)).collect();
-    assert_eq!(cases, documented_keys());
+    let mut keys = declared_keys();
+    keys.retain(|&(section, key)| cases.contains(&(section, key)) || needs_case(section, key));
+    keys.extend(documented_keys());
+    assert_eq!(cases, keys);
 }
 
 /// Returns all cases with the section of their key.
