@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
-from . import api, commands, metrics, problems, refusals, running_node, terraform
+from . import api, commands, keys, metrics, problems, refusals, running_node, terraform
 
 ROOT = Path(__file__).resolve().parents[4]
 DIRECTORY = ROOT / "docs/generated"
@@ -46,4 +46,5 @@ def render() -> dict[Path, str]:
         "problems.md": problems.page(ROOT),
         "refusals.md": refusals.page(ROOT),
     }
+    pages |= keys.pages()
     return {DIRECTORY / name: "\n\n".join([notice, *blocks]) + "\n" for name, blocks in pages.items()}
