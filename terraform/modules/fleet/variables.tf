@@ -454,7 +454,7 @@ variable "archives" {
     - `endpoint` names another S3 service, and `ca_file` has its CA.
     - `credentials_file` has an access key. Without it, nodes use the machine's role.
     - `save_interval`, `snapshot_interval` and `snapshot_retention` are as in node.toml; see
-      docs/reference/node-configuration.md#archive.
+      docs/generated/node-keys.md#archive.
 
     See docs/reference/terraform.md#archives.
   TEXT

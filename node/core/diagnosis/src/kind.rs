@@ -168,8 +168,8 @@ kinds! {
     /// submitted form.
     PortalFailing: "portal-failing", "portal-fails",
         "Give all nodes the same file `fleet/portal`, and a node in the tenant's regions `admin.signing_key`.";
-    /// A store in a node's [data directory](docs/reference/data-directory.md) hangs, cannot be read or written, or has
-    /// data that was moved aside.
+    /// A store in a node's [data directory](docs/reference/stores.md#stores) hangs, cannot be read or
+    /// written, or has data that was moved aside.
     StoreFailing: "store-failing", "store-fails",
         "Check the node's disk and make room on it; then move or delete what the node has put aside.";
     /// A node cannot use its region's [archive](docs/guides/archive.md), or the bucket may keep old versions or deleted
