@@ -70,7 +70,7 @@ impl Health {
                 "Failed attempts to list, publish or remove tenants.",
                 self.admin_failures.get(),
             ),
-            ("status_writes_total", "Statuses that were written.", self.status_writes.get()),
+            ("status_writes_total", "Attempts to write a status.", self.status_writes.get()),
             (
                 "status_failures_total",
                 "Failed attempts to write a status or an Event.",
