@@ -14,6 +14,8 @@ pub(super) struct Decoder {
     library: Library,
     buffer: Box<[u8]>,
     is_complete: bool,
+    /// Whether the library has no output until it gets more input.
+    is_drained: bool,
 }
 
 enum Library {
@@ -43,15 +45,20 @@ impl Decoder {
             }
             Encoding::Gzip => Library::Gzip(Decompress::new_gzip(GZIP_WINDOW_BITS)),
         };
-        Ok(Self { library, buffer: vec![0; PIECE_BYTES_MAX].into(), is_complete: false })
+        Ok(Self { library, buffer: vec![0; PIECE_BYTES_MAX].into(), is_complete: false, is_drained: false })
     }
 
     /// Consumes some of `input`, and returns the next piece of the content. That is empty only if all input is used up.
     pub(super) fn read(&mut self, input: &mut Bytes) -> io::Result<Bytes> {
+        // A task can be woken many times without data, and zstd takes 16 calls without progress for an error.
+        if self.is_drained && input.is_empty() {
+            return Ok(Bytes::new());
+        }
         while !self.is_complete {
             let Step { read, written, is_last } = self.library.step(input, &mut self.buffer)?;
             input.advance(read);
             self.is_complete = is_last;
+            self.is_drained = read == 0 && written == 0;
             if written > 0 {
                 return Ok(Bytes::copy_from_slice(&self.buffer[..written]));
             }

@@ -110,6 +110,12 @@ fn flushed_data_arrives_before_the_trailers_or_the_error() {
                 while output != content {
                     output.extend(body.frame().await.unwrap().unwrap().into_data().unwrap());
                 }
+                // After a lost packet, each later one wakes the reader in vain.
+                for _ in 0..40 {
+                    let mut cx = Context::from_waker(Waker::noop());
+                    assert!(Pin::new(&mut body).poll_frame(&mut cx).is_pending(), "{encoding:?}");
+                    tokio::task::yield_now().await;
+                }
             }
             if is_broken {
                 sender.send(Err(io::Error::other("broken"))).await.unwrap();
