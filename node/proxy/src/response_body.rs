@@ -23,6 +23,7 @@ mod parts;
 
 use compressed::CompressedBody;
 pub use compressed::{EncoderSlot, EncoderSlots};
+pub(crate) use decoder::{Decompressor, Step};
 pub(crate) use decompressed::DecompressedBody;
 pub(crate) use encoder::Encoder;
 pub(crate) use parts::{FRAME_BYTES_MAX, Parts};

@@ -11,41 +11,36 @@ use zstd::stream::raw::{self, DParameter, Operation};
 
 /// Decompresses one body.
 pub(super) struct Decoder {
-    library: Library,
+    decompressor: Decompressor,
     buffer: Box<[u8]>,
     is_complete: bool,
     /// Whether the library has no output until it gets more input.
     is_drained: bool,
 }
 
-enum Library {
+/// The state of a library within one stream.
+pub(crate) enum Decompressor {
     Zstd(raw::Decoder<'static>),
     Brotli(Box<BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>>),
-    Gzip(Decompress),
+    Flate(Decompress),
 }
 
 /// What one call of a library has done.
-struct Step {
-    read: usize,
-    written: usize,
-    is_last: bool,
+pub(crate) struct Step {
+    pub(crate) read: usize,
+    pub(crate) written: usize,
+    pub(crate) is_last: bool,
 }
 
 impl Decoder {
     pub(super) fn new(encoding: Encoding) -> io::Result<Self> {
-        let library = match encoding {
-            Encoding::Zstd => {
-                let mut decoder = raw::Decoder::new()?;
-                decoder.set_parameter(DParameter::WindowLogMax(ZSTD_WINDOW_BITS_MAX))?;
-                Library::Zstd(decoder)
-            }
-            Encoding::Brotli => {
-                let heap = StandardAlloc::default();
-                Library::Brotli(Box::new(BrotliState::new_strict(heap, heap, heap)))
-            }
-            Encoding::Gzip => Library::Gzip(Decompress::new_gzip(GZIP_WINDOW_BITS)),
-        };
-        Ok(Self { library, buffer: vec![0; PIECE_BYTES_MAX].into(), is_complete: false, is_drained: false })
+        let decompressor = Decompressor::new(encoding)?;
+        Ok(Self {
+            decompressor,
+            buffer: vec![0; PIECE_BYTES_MAX].into(),
+            is_complete: false,
+            is_drained: false,
+        })
     }
 
     /// Consumes some of `input`, and returns the next piece of the content. That is empty only if all input is used up.
@@ -55,7 +50,7 @@ impl Decoder {
             return Ok(Bytes::new());
         }
         while !self.is_complete {
-            let Step { read, written, is_last } = self.library.step(input, &mut self.buffer)?;
+            let Step { read, written, is_last } = self.decompressor.step(input, &mut self.buffer)?;
             input.advance(read);
             self.is_complete = is_last;
             self.is_drained = read == 0 && written == 0;
@@ -75,8 +70,29 @@ impl Decoder {
     }
 }
 
-impl Library {
-    fn step(&mut self, input: &[u8], output: &mut [u8]) -> io::Result<Step> {
+impl Decompressor {
+    pub(crate) fn new(encoding: Encoding) -> io::Result<Self> {
+        Ok(match encoding {
+            Encoding::Zstd => {
+                let mut decoder = raw::Decoder::new()?;
+                decoder.set_parameter(DParameter::WindowLogMax(ZSTD_WINDOW_BITS_MAX))?;
+                Self::Zstd(decoder)
+            }
+            Encoding::Brotli => {
+                let heap = StandardAlloc::default();
+                Self::Brotli(Box::new(BrotliState::new_strict(heap, heap, heap)))
+            }
+            Encoding::Gzip => Self::Flate(Decompress::new_gzip(GZIP_WINDOW_BITS)),
+        })
+    }
+
+    /// Returns the decompressor for the coding `deflate`, whose stream starts with `beginning`.
+    pub(crate) fn deflate(beginning: &[u8]) -> Self {
+        // Some servers leave out the header of zlib, whose first byte names the method 8.
+        Self::Flate(Decompress::new(beginning.first().is_some_and(|byte| byte & 15 == 8)))
+    }
+
+    pub(crate) fn step(&mut self, input: &[u8], output: &mut [u8]) -> io::Result<Step> {
         match self {
             Self::Zstd(decoder) => {
                 let status = decoder.run_on_buffers(input, output)?;
@@ -102,7 +118,7 @@ impl Library {
                     result => Ok(Step { is_last: matches!(result, BrotliResult::ResultSuccess), ..step }),
                 }
             }
-            Self::Gzip(decoder) => {
+            Self::Flate(decoder) => {
                 let read_before = decoder.total_in();
                 let written_before = decoder.total_out();
                 let status = decoder.decompress(input, output, FlushDecompress::None)?;

@@ -4,16 +4,14 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use brotli::enc::StandardAlloc;
-use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
 use bytes::{Buf, Bytes};
-use flate2::{Decompress, FlushDecompress, Status};
 use graticule_node_base::BodyError;
+use graticule_node_policy::policy::Encoding;
 use http_body::{Body, Frame};
-use zstd::stream::raw::{DParameter, Decoder as ZstdDecoder, Operation};
 
 use crate::message::Response;
 use crate::pipeline::json_work::poll_turn;
+use crate::response_body::{Decompressor, Step};
 use crate::upstream::PooledBody;
 
 /// A provider's body, decompressed if necessary. It decompresses only as much as is read, so the limits of its reader apply
@@ -26,7 +24,7 @@ pub(super) struct ProviderBody {
 struct Decompression {
     coding: Coding,
     /// Is created for the first byte of each member, because a body may consist of several.
-    decoder: Option<Decoder>,
+    decoder: Option<Decompressor>,
     input: Bytes,
     output: Vec<u8>,
     /// Whether the decoder may have more output without more input.
@@ -35,23 +33,9 @@ struct Decompression {
 
 #[derive(Clone, Copy)]
 enum Coding {
-    Gzip,
+    /// One that nodes also compress with.
+    Common(Encoding),
     Deflate,
-    Brotli,
-    Zstd,
-}
-
-enum Decoder {
-    Flate(Box<Decompress>),
-    Brotli(Box<BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>>),
-    Zstd(Box<ZstdDecoder<'static>>),
-}
-
-/// What one call of a decoder has done.
-struct Progress {
-    read: usize,
-    written: usize,
-    is_end: bool,
 }
 
 impl ProviderBody {
@@ -101,98 +85,32 @@ impl Body for ProviderBody {
 impl Decompression {
     /// Returns the next output, which may be empty.
     fn step(&mut self) -> io::Result<&[u8]> {
-        let mut decoder = match self.decoder.take() {
-            Some(decoder) => decoder,
-            None => Decoder::new(self.coding, &self.input)?,
+        let mut decoder = match (self.decoder.take(), self.coding) {
+            (Some(decoder), _) => decoder,
+            (None, Coding::Common(encoding)) => Decompressor::new(encoding)?,
+            (None, Coding::Deflate) => Decompressor::deflate(&self.input),
         };
         let input = &self.input[..self.input.len().min(FRAME_BYTES_MAX)];
-        let Progress { read, written, is_end } = decoder.run(input, &mut self.output)?;
-        if read == 0 && written == 0 && !is_end && !input.is_empty() {
+        let Step { read, written, is_last } = decoder.step(input, &mut self.output)?;
+        if read == 0 && written == 0 && !is_last && !input.is_empty() {
             return Err(io::ErrorKind::InvalidData.into());
         }
         self.input.advance(read);
-        self.is_full = !is_end && written == self.output.len();
-        if !is_end {
+        self.is_full = !is_last && written == self.output.len();
+        if !is_last {
             self.decoder = Some(decoder);
         }
         Ok(&self.output[..written])
     }
 }
 
-impl Decoder {
-    fn new(coding: Coding, beginning: &[u8]) -> io::Result<Self> {
-        Ok(match coding {
-            Coding::Gzip => Self::Flate(Box::new(Decompress::new_gzip(15))),
-            // Some servers leave out the header of zlib, whose first byte names the method 8.
-            Coding::Deflate => {
-                Self::Flate(Box::new(Decompress::new(beginning.first().is_some_and(|byte| byte & 15 == 8))))
-            }
-            Coding::Brotli => {
-                let heap = StandardAlloc::default;
-                Self::Brotli(Box::new(BrotliState::new_strict(heap(), heap(), heap())))
-            }
-            Coding::Zstd => {
-                let mut decoder = ZstdDecoder::new()?;
-                decoder.set_parameter(DParameter::WindowLogMax(ZSTD_WINDOW_BITS_MAX))?;
-                Self::Zstd(Box::new(decoder))
-            }
-        })
-    }
-
-    fn run(&mut self, input: &[u8], output: &mut [u8]) -> io::Result<Progress> {
-        match self {
-            Self::Flate(decoder) => {
-                let read_before = decoder.total_in();
-                let written_before = decoder.total_out();
-                let status = decoder.decompress(input, output, FlushDecompress::None)?;
-                Ok(Progress {
-                    read: (decoder.total_in() - read_before) as usize,
-                    written: (decoder.total_out() - written_before) as usize,
-                    is_end: status == Status::StreamEnd,
-                })
-            }
-            Self::Brotli(state) => {
-                let mut progress = Progress { read: 0, written: 0, is_end: false };
-                let mut unread = input.len();
-                let mut room = output.len();
-                let Progress { read, written, .. } = &mut progress;
-                match BrotliDecompressStream(
-                    &mut unread,
-                    read,
-                    input,
-                    &mut room,
-                    written,
-                    output,
-                    &mut 0,
-                    &mut **state,
-                ) {
-                    BrotliResult::ResultFailure => Err(io::ErrorKind::InvalidData.into()),
-                    result => {
-                        Ok(Progress { is_end: matches!(result, BrotliResult::ResultSuccess), ..progress })
-                    }
-                }
-            }
-            Self::Zstd(decoder) => {
-                let status = decoder.run_on_buffers(input, output)?;
-                Ok(Progress {
-                    read: status.bytes_read,
-                    written: status.bytes_written,
-                    is_end: status.remaining == 0,
-                })
-            }
-        }
-    }
-}
-
 const CODINGS: [(&str, Coding); 5] = [
-    ("gzip", Coding::Gzip),
-    ("x-gzip", Coding::Gzip),
+    ("gzip", Coding::Common(Encoding::Gzip)),
+    ("x-gzip", Coding::Common(Encoding::Gzip)),
     ("deflate", Coding::Deflate),
-    ("br", Coding::Brotli),
-    ("zstd", Coding::Zstd),
+    ("br", Coding::Common(Encoding::Brotli)),
+    ("zstd", Coding::Common(Encoding::Zstd)),
 ];
 const FRAME_BYTES_MAX: usize = 16 << 10;
 /// About how much JSON is parsed in the time of one step.
 const STEP_AS_JSON_BYTES: usize = 2 << 10;
-/// RFC 9659.
-const ZSTD_WINDOW_BITS_MAX: u32 = 23;
