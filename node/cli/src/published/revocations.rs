@@ -215,10 +215,14 @@ impl PublishedDocuments {
         if epoch(new) < epoch(old) {
             return Some("lower `portal_epoch`, and so bring back ended sessions".to_owned());
         }
-        let (name, _) = consumers(old).find(|(name, _)| {
-            let is_in = |document: &Object| consumers(document).any(|(other, _)| other == *name);
-            !is_in(new) && self.plan_of(new).is_some_and(|plan| is_in(&plan))
-        })?;
+        let kept: BTreeSet<_> = consumers(new).map(|(name, _)| name).collect();
+        let removed: BTreeSet<_> =
+            consumers(old).map(|(name, _)| name).filter(|name| !kept.contains(name)).collect();
+        if removed.is_empty() {
+            return None;
+        }
+        let plan = self.plan_of(new)?;
+        let (name, _) = consumers(&plan).find(|(name, _)| removed.contains(name))?;
         Some(format!("replace the tenant's own consumer `{name}` with that of its plan"))
     }
 
