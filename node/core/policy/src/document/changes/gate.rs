@@ -1,5 +1,7 @@
 //! Compares two versions of a tenant's request policies.
 
+use std::cell::LazyCell;
+
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::differences::Difference;
@@ -9,6 +11,7 @@ use crate::document::TenantDocument;
 use crate::document::tenant::{GateDocument, TableName};
 use crate::policy::{Digest, Gate, GateRoute};
 use crate::rules::consumers;
+use crate::rules::consumers::changes::IndexedConsumers;
 use crate::rules::headers::lost_request_header;
 use crate::rules::route_policy::{Comparison, PolicyKey};
 
@@ -18,6 +21,8 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);
     let [before, after] = documents.map(|document| document.map(|document| &*document.gate));
+    let indexed =
+        LazyCell::new(|| [before, after].map(|gate| IndexedConsumers::new(gate.map(|gate| &gate.consumers))));
     let difference = |(name, versions): (&TableName, _)| {
         let change = match versions {
             Versions::Both(old, new) if old == new => return None,
@@ -27,7 +32,7 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
         };
         let (effect, keys) = match name {
             TableName::Consumer(name) => {
-                let [old, new] = [before, after].map(|gate| gate.map(|gate| &gate.consumers));
+                let [old, new] = &*indexed;
                 let effect = consumers::changes::effect(old, new, name);
                 let is_for_rules = after.is_some_and(Gate::has_access_only_in_rules);
                 let effect = if is_for_rules { effect.within_rule() } else { effect };
@@ -190,6 +195,21 @@ mod tests {
         let text = |before, after| differences(&keys(before), &keys(after)).remove(0).text;
         assert_eq!(text("1a", "1b"), "consumer app changed (key bbbbbbbb added; key aaaaaaaa removed)");
         assert!(text("1234567", "").ends_with("44444444, 55555555 and 2 more removed)"));
+    }
+
+    #[test]
+    fn key_that_moves_is_named_at_both_consumers() {
+        let [before, after] = [("a", "b"), ("b", "a")].map(|(owner, other)| {
+            let key = "1".repeat(64);
+            let keys =
+                format!("access = 'anyone'\nconsumers.{owner}.keys = ['{key}']\nconsumers.{other}.keys = []");
+            Example::new(&keys).loaded().documents.tenants.remove(0)
+        });
+        let texts: Vec<_> = differences(&before, &after).into_iter().map(|found| found.text).collect();
+        assert_eq!(
+            texts,
+            ["consumer a changed (key 11111111 removed)", "consumer b changed (key 11111111 added)"]
+        );
     }
 
     #[test]

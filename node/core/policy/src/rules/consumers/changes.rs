@@ -7,10 +7,43 @@ use graticule_node_base::words::{inflected, listed};
 use super::{ApiKeyDigest, Consumer, Consumers, Credential};
 use crate::effect::Effect;
 
-/// Returns the effect of a change of the consumer `name`. A version without request policies has no consumers.
-pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> Effect {
+/// The consumers of one version of a tenant, with an index of their API keys.
+pub(crate) struct IndexedConsumers<'g> {
+    /// `None` for a version without request policies.
+    consumers: Option<&'g Consumers>,
+    /// The keys of the consumer at each position, in ascending order.
+    keys: Vec<Vec<ApiKeyDigest>>,
+}
+
+impl<'g> IndexedConsumers<'g> {
+    pub(crate) fn new(consumers: Option<&'g Consumers>) -> Self {
+        let Some(present) = consumers else { return Self { consumers, keys: Vec::new() } };
+        let mut keys = vec![Vec::new(); present.all.len()];
+        for &(digest, at) in &*present.keys {
+            keys[at as usize].push(digest);
+        }
+        Self { consumers, keys }
+    }
+
+    fn named(&self, name: &str) -> Option<&'g Consumer> {
+        self.consumers?.named(name)
+    }
+
+    fn keys_of(&self, name: &str) -> &[ApiKeyDigest] {
+        let position = self.consumers.and_then(|consumers| consumers.position(name));
+        position.map_or_default(|at| self.keys[at].as_slice())
+    }
+
+    /// Returns whether any consumer has the key.
+    fn has_key(&self, key: &ApiKeyDigest) -> bool {
+        self.consumers.is_some_and(|all| all.keys.binary_search_by_key(key, |(digest, _)| *digest).is_ok())
+    }
+}
+
+/// Returns the effect of a change of the consumer `name`.
+pub(crate) fn effect(old: &IndexedConsumers<'_>, new: &IndexedConsumers<'_>, name: &str) -> Effect {
     let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
-    match [old, new].map(|consumers| consumers?.named(name)) {
+    match [old.named(name), new.named(name)] {
         [_, None] => Effect::Narrows,
         [Some(before), Some(after)]
             if adds_model(before, after) || leaves_team(before, after) || leaves_pin(before, after) =>
@@ -21,10 +54,8 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
             let adds_key = !keys_only_in(new, old, name).is_empty();
             let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
             let adds_place = after.places.iter().any(|place| !before.places.contains(place));
-            let is_listed =
-                |key: &ApiKeyDigest| new.is_some_and(|new| new.keys().any(|(listed, _)| listed == key));
             let extends_key = before.expiries.iter().any(|(key, expiry)| {
-                after.expiry(key).map_or_else(|| is_listed(key), |later| later > *expiry)
+                after.expiry(key).map_or_else(|| new.has_key(key), |later| later > *expiry)
             });
             let is_approved = before.is_pending && !after.is_pending;
             Effect::narrows_if(!adds_key && !adds_scope && !adds_place && !extends_key && !is_approved)
@@ -73,17 +104,15 @@ pub(crate) fn is_about_keys(old: Option<&Consumer>, new: Option<&Consumer>) -> b
 }
 
 /// Names the API keys that the consumer `name` gains and loses, and the scopes if it is an application.
-pub(crate) fn details(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> String {
+pub(crate) fn details(old: &IndexedConsumers<'_>, new: &IndexedConsumers<'_>, name: &str) -> String {
     let added = listed_keys(&keys_only_in(new, old, name), "added");
     let removed = listed_keys(&keys_only_in(old, new, name), "removed");
     let lists: Vec<_> = added.into_iter().chain(removed).chain(changed_scopes(old, new, name)).collect();
     if lists.is_empty() { String::new() } else { format!(" ({})", lists.join("; ")) }
 }
 
-fn changed_scopes(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> Vec<String> {
-    let [Some(before), Some(after)] = [old, new].map(|consumers| consumers?.named(name)) else {
-        return Vec::new();
-    };
+fn changed_scopes(old: &IndexedConsumers<'_>, new: &IndexedConsumers<'_>, name: &str) -> Vec<String> {
+    let (Some(before), Some(after)) = (old.named(name), new.named(name)) else { return Vec::new() };
     let (Some(old), Some(new)) = (&before.application, &after.application) else { return Vec::new() };
     let mut changed = Vec::new();
     for (scopes, others, change) in [
@@ -98,17 +127,13 @@ fn changed_scopes(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) 
 }
 
 /// Returns the API keys that the consumer `name` has in `consumers`, but not in `other`.
-fn keys_only_in<'g>(
-    consumers: Option<&'g Consumers>,
-    other: Option<&'g Consumers>,
+fn keys_only_in<'c>(
+    consumers: &'c IndexedConsumers<'_>,
+    other: &IndexedConsumers<'_>,
     name: &str,
-) -> Vec<&'g ApiKeyDigest> {
-    let [own, others] = [consumers, other].map(|consumers| {
-        let all = consumers.into_iter().flat_map(Consumers::keys);
-        all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
-    });
-    let others: Vec<_> = others.collect();
-    own.filter(|key| others.binary_search(key).is_err()).collect()
+) -> Vec<&'c ApiKeyDigest> {
+    let others = other.keys_of(name);
+    consumers.keys_of(name).iter().filter(|key| others.binary_search(key).is_err()).collect()
 }
 
 /// Names the first keys by the beginnings of their digests.
