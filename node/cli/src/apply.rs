@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::signing_key::SigningKey;
-use graticule_node_policy::document::LoadedDocuments;
 use graticule_node_policy::document::changes::{only_restricts_access, widens_or_opens};
+use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_policy::policy::FeedName;
 use graticule_node_reader::diagnostics::Diagnostic;
 
@@ -122,7 +122,7 @@ pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
         .obstacle()
         .iter()
         .for_each(|obstacle| print_error(format_args!("warning: {obstacle}")));
-    let (before, after) = (comparison.published.load()?, comparison.result()?);
+    let (before, after) = comparison.before_and_after()?;
     let has_warnings = comparison.warn(&before, &after)?;
     let plan = comparison.plan(&before, &after);
     block_on(side_effects::warn_of_destinations(options.admin.at(), &before.policy, &after.policy))??;
@@ -275,14 +275,17 @@ impl Comparison {
         })
     }
 
-    /// Returns the documents of the fleet after the change.
-    fn result(&self) -> Result<LoadedDocuments, Failure> {
+    /// Returns the documents of the fleet before the change and after it.
+    fn before_and_after(&self) -> Result<(LoadedDocuments, LoadedDocuments), Failure> {
+        let mut cache = DocumentCache::default();
+        let before = self.published.load_into(&mut cache)?;
         let changes = self.selection.differences.iter().chain(self.selection.joined.values().flatten());
-        self.published.load_with(changes).map_err(|found| {
+        let after = self.published.load_reusing(changes, &mut cache).map_err(|found| {
             found.iter().for_each(print_error);
             print_error("the documents do not fit those that the fleet has besides them");
             Failure::Found
-        })
+        })?;
+        Ok((before, after))
     }
 
     /// Prints the warnings that the draft has or causes only beside the fleet's other documents. Returns whether it has any
@@ -330,8 +333,7 @@ impl Comparison {
 
     /// Prints the plan, and checks that the options permit it.
     fn review(&self, key: &SigningKey, options: &ApplyOptions) -> Result<Urgency, Failure> {
-        let before = self.published.load()?;
-        let after = self.result()?;
+        let (before, after) = self.before_and_after()?;
         options.plan.check_warnings(self.warn(&before, &after)?)?;
         let plan = self.plan(&before, &after);
         if !options.plan.admin.json {

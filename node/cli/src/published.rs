@@ -10,8 +10,8 @@ use graticule_node_api::history::{History, HistoryDocument, NewRevision, Partial
 use graticule_node_consensus::history::{Catalogue, Contents, DocumentKind, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_policy::document::{
-    LoadedDocuments, check_fleet, check_plan, check_tenant, load_with_files, with_life, with_version,
-    without_life, written_life,
+    DocumentCache, LoadedDocuments, check_fleet, check_plan, check_tenant, load_cached, with_life,
+    with_version, without_life, written_life,
 };
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -193,7 +193,12 @@ impl PublishedDocuments {
 
     /// Returns the documents in force.
     pub(super) fn load(&self) -> Result<LoadedDocuments, Failure> {
-        self.load_with([]).map_err(|found| {
+        self.load_into(&mut DocumentCache::default())
+    }
+
+    /// Like [`Self::load`], and keeps the parsed documents in `cache`.
+    pub(super) fn load_into(&self, cache: &mut DocumentCache) -> Result<LoadedDocuments, Failure> {
+        self.load_reusing([], cache).map_err(|found| {
             found.iter().for_each(print_error);
             Failure::Failed(
                 "the published documents cannot be read by this version; use a newer one".to_owned(),
@@ -205,6 +210,15 @@ impl PublishedDocuments {
     pub(super) fn load_with<'d>(
         &self,
         differences: impl IntoIterator<Item = &'d Difference>,
+    ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+        self.load_reusing(differences, &mut DocumentCache::default())
+    }
+
+    /// Like [`Self::load_with`], but parses only the tenants that differ from those in `cache`.
+    pub(super) fn load_reusing<'d>(
+        &self,
+        differences: impl IntoIterator<Item = &'d Difference>,
+        cache: &mut DocumentCache,
     ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
         let mut texts: BTreeMap<_, _> =
             self.by_path.iter().map(|(path, document)| (path, &document.text)).collect();
@@ -223,7 +237,8 @@ impl PublishedDocuments {
                 DocumentKind::File => drop(files.insert(path.to_string(), Contents::from_text(text).0)),
             }
         }
-        load_with_files(&fleet, &tenants, Arc::new(files))
+        cache.set_file_reader(Arc::new(files));
+        load_cached(&fleet, &tenants, cache)
     }
 
     /// Returns the documents that differ from those of a directory, ignoring their versions.

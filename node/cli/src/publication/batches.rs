@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_api::history::{NewRevision, SignedDocument};
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, Entry};
-use graticule_node_policy::document::{TenantDocument, check_tenant};
+use graticule_node_policy::document::{DocumentCache, TenantDocument, check_tenant};
 use graticule_node_reader::source::Source;
 
 use crate::Failure;
@@ -100,9 +100,10 @@ fn check_each(published: &PublishedDocuments, batches: &[Vec<NewRevision>]) -> R
         Some(Difference { path: revision.document.path.parse().ok()?, text: revision.document.text.clone() })
     };
     let mut differences = Vec::new();
+    let mut cache = DocumentCache::default();
     for batch in batches.iter().take(batches.len().saturating_sub(1)) {
         differences.extend(batch.iter().filter_map(difference));
-        if let Err(found) = published.load_with(&differences) {
+        if let Err(found) = published.load_reusing(&differences, &mut cache) {
             return Err(found
                 .iter()
                 .find(|diagnostic| diagnostic.is_error())

@@ -82,6 +82,20 @@ fn history_begins_with_the_versions_and_the_meaning_of_the_directory() {
 }
 
 #[test]
+fn second_load_parses_only_the_changed_tenants() {
+    let mut published = Directory::new().found();
+    published.set("tenants/beta.toml", Some(&text("beta")));
+    let changed = text("acme").replace("version = 5", "version = 6");
+    let differences = [Difference { path: ACME.parse().unwrap(), text: Some(changed) }];
+    let mut cache = DocumentCache::default();
+    let before = published.load_into(&mut cache).unwrap();
+    let after = published.load_reusing(&differences, &mut cache).unwrap();
+    let is_reused = |at: usize| Arc::ptr_eq(&before.documents.tenants[at], &after.documents.tenants[at]);
+    assert_eq!([is_reused(0), is_reused(1)], [false, true]);
+    assert_eq!(after.policy.digest, published.load_with(&differences).unwrap().policy.digest);
+}
+
+#[test]
 fn version_and_name_of_a_file_do_not_matter() {
     let directory = Directory::new();
     let published = directory.found();
