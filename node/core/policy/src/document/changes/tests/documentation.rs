@@ -73,7 +73,8 @@ fn documented_keys() -> BTreeSet<(&'static str, &'static str)> {
     let mut is_table_of_keys = false;
     let mut found = BTreeSet::new();
     for line in PAGE.lines() {
-        if line.starts_with('#') {
+        // An example begins with a comment that names its file.
+        if line.starts_with('#') && !line.starts_with("# tenants/") {
             section = line.trim_matches(['#', ' ']);
         }
         let first = line.trim_start_matches("| ").split(" |").next().unwrap_or_default();
