@@ -15,7 +15,9 @@ KINDS = {"tenants": "tenant", "plans": "plan", "fleet": "fleet", "node": "node"}
 
 def example_files() -> Iterator[tuple[str, str, str]]:
     """Yields the origin, the name such as `tenants/shop`, and the text of each file in the repository."""
-    for path in subprocess.check_output(["git", "ls-files", "*.toml", ":!node"], cwd=ROOT, text=True).splitlines():
+    # The generator's notes on keys are named after the files that they describe.
+    paths = "*.toml", ":!node", ":!tests/suites/docs/generated"
+    for path in subprocess.check_output(["git", "ls-files", *paths], cwd=ROOT, text=True).splitlines():
         if own := examples.OWN_FILE.search(path):
             yield path, own[1], (ROOT / path).read_text(encoding="utf-8")
 
