@@ -95,7 +95,11 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
                 path.display()
             )));
         }
-        (Some(path), _) => Directory::read(path, World::system().disk),
+        (Some(path), _) => match Directory::read(path, World::system().disk) {
+            Ok(local) if is_live => survey::documents_after_apply(&options.access, path, &local)?
+                .map_or(Ok(local), |disk| Directory::read(path, Arc::new(disk))),
+            read => read,
+        },
         (None, true) => {
             Directory::read(Path::new(survey::DOCUMENTS), Arc::new(survey::documents(&options.access)?))
         }
@@ -202,6 +206,12 @@ impl RehearseOptions {
         setting.notes.push(format!(
             "Assumed: {nodes} in each region; {history}; round trips by distance; even traffic."
         ));
+        if !directory.policy().plans.is_empty() && !self.no_history {
+            setting.notes.push(
+                "Assumed: the tenant API has no other tenants. Add --admin or --context to include them."
+                    .to_owned(),
+            );
+        }
         if directory.policy().has_primaries && !self.no_history {
             setting
                 .notes

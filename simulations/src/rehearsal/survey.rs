@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use base64::DecodeError;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_node_api::history::History;
 use graticule_node_api::{
-    Capacity, CapacityQuery, Finding, Node, PoolSurvey, Region, Reported, Survey, Tenant, Traffic, client,
+    Capacity, CapacityQuery, Finding, Node, PoolSurvey, Region, Reported, SourceFile, Survey, Tenant,
+    Traffic, client,
 };
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::remote::RemoteAccess;
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_control::documents::Documents;
 use graticule_node_policy::policy::Primary;
-use graticule_node_runtime::world::Disk;
+use graticule_node_reader::source::MANAGED_MARK;
+use graticule_node_runtime::world::{Disk, World};
 
 use super::setting::{Demand, Setting};
 use crate::MemoryDisk;
@@ -22,14 +27,49 @@ use crate::words::counted;
 
 /// Returns a disk that has the documents of the called node in [`DOCUMENTS`].
 pub(crate) fn documents(access: &RemoteAccess) -> Result<MemoryDisk, Failure> {
+    disk_with(Path::new(DOCUMENTS), published(access)?)
+}
+
+/// Returns a disk that has in `path` what `graticule apply` would make of the `local` documents there. The tenants of the
+/// tenant API stay as they are in the fleet. Returns `None` for a fleet without a history, which has no such tenants.
+pub(crate) fn documents_after_apply(
+    access: &RemoteAccess,
+    path: &Path,
+    local: &Directory,
+) -> Result<Option<MemoryDisk>, Failure> {
+    if access.call(&client::history())?.voters.is_empty() {
+        return Ok(None);
+    }
+    let local = Documents::new(path.to_owned(), World::system().disk)
+        .export(local.policy().digest)
+        .map_err(|error| Failure::with_cause(format!("cannot read {}", path.display()), error))?;
+    let is_managed = |(file, contents): &File| {
+        file.starts_with("tenants/") && contents.starts_with(MANAGED_MARK.as_bytes())
+    };
+    let is_document =
+        |(file, _): &File| file.parse::<DocumentPath>().is_ok_and(|path| path.kind() != DocumentKind::File);
+    let (managed, mut others): (Vec<_>, Vec<_>) = published(access)?.into_iter().partition(is_managed);
+    // Managed tenants may name files that the directory lacks. A later file replaces an earlier one.
+    others.retain(|file| !is_document(file));
+    let local = local.into_iter().filter(|file| !is_managed(file));
+    disk_with(path, others.into_iter().chain(local).chain(managed)).map(Some)
+}
+
+/// A relative path, and the contents.
+type File = (String, Vec<u8>);
+
+fn published(access: &RemoteAccess) -> Result<Vec<File>, Failure> {
+    let decode = |file: SourceFile| Ok((file.path, BASE64_STANDARD.decode(file.base64)?));
+    let files: Result<_, DecodeError> = access.call(&client::sources())?.into_iter().map(decode).collect();
+    files.map_err(|error| Failure::with_cause(COPY_FAILED, error))
+}
+
+fn disk_with(directory: &Path, files: impl IntoIterator<Item = File>) -> Result<MemoryDisk, Failure> {
     let disk = MemoryDisk::default();
-    let failed = "cannot copy the documents of the fleet";
-    disk.create_directory(&Path::new(DOCUMENTS).join("tenants"))
-        .map_err(|error| Failure::with_cause(failed, error))?;
-    for file in access.call(&client::sources())? {
-        let contents =
-            BASE64_STANDARD.decode(file.base64).map_err(|error| Failure::with_cause(failed, error))?;
-        disk.put(format!("{DOCUMENTS}/{}", file.path), contents);
+    disk.create_directory(&directory.join("tenants"))
+        .map_err(|error| Failure::with_cause(COPY_FAILED, error))?;
+    for (path, contents) in files {
+        disk.put(directory.join(path), contents);
     }
     Ok(disk)
 }
@@ -292,6 +332,7 @@ fn add_loads(setting: &mut Setting, nodes: &[Node], survey: &Survey) {
 }
 
 pub(crate) const DOCUMENTS: &str = "/documents";
+const COPY_FAILED: &str = "cannot copy the documents of the fleet";
 const VOTERS_MAX: usize = 7;
 /// The simulated clock has steps of a millisecond.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(2);

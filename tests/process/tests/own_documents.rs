@@ -7,8 +7,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Plan, TestRequest, US_EAST, ask, consecutive_ports, eventually, graticule,
-    graticule_sim, run, run_test, self_signed, send_signal,
+    CommandOutput, EU_CENTRAL, FleetWithHistory, Plan, TestRequest, US_EAST, ask, consecutive_ports,
+    eventually, graticule, graticule_sim, run, run_test, self_signed, send_signal,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -92,6 +92,43 @@ fn fleet_with_files_gives_its_documents_and_traffic() {
 
         fs::write(fleet.documents().join("tenants/globe.toml"), "broken").unwrap();
         assert!(sim(&arguments).await.ended_with(2).stderr.contains("not those that it uses"));
+    });
+}
+
+#[test]
+fn directory_is_rehearsed_with_the_tenants_that_apply_would_keep() {
+    run_test(LIMIT, async {
+        let rules =
+            |id, place| format!("match = [{{ host = '{id}.example' }}]\nresidency.allow = ['{place}']");
+        let plan = Plan::new([EU_CENTRAL, US_EAST])
+            .nodes_per_region(1)
+            .tenant("globe", &rules("globe", "any"))
+            .tenant("removed", &rules("removed", "eu-central"))
+            .tenant("signed-up", &rules("signed-up", "eu-central"));
+        let mut running = FleetWithHistory::prepare(graticule_tests::Fleet::prepare(plan).await).await;
+        let marked = |text: String| format!("# Managed by the tenant API\n{text}");
+        let managed = running.fleet.documents().join("tenants/signed-up.toml");
+        fs::write(&managed, marked(fs::read_to_string(&managed).unwrap())).unwrap();
+        for node in &mut running.fleet.nodes {
+            node.configure_also(&running.table);
+            node.start();
+        }
+        running.fleet.until_connected().await;
+        running.found().await;
+
+        // The directory lacks a sign-up, and has the export of a customer who has left since.
+        let directory = running.fleet.copy_documents("changed");
+        let file = |id: &str| directory.join(format!("tenants/{id}.toml"));
+        fs::write(file("left"), fs::read_to_string(file("signed-up")).unwrap().replace("signed-up", "left"))
+            .unwrap();
+        fs::remove_file(file("signed-up")).unwrap();
+        fs::remove_file(file("removed")).unwrap();
+
+        let admin = running.fleet.nodes[0].admin.to_string();
+        let arguments = ["rehearse", directory.to_str().unwrap(), "--admin", &admin, "--json"];
+        let found: Value = sim(&arguments).await.ended_with(1).json();
+        assert_eq!(tenants(&found, "eu-central lost", "pinned"), BTreeSet::from(["signed-up"]));
+        assert_eq!(tenants(&found, "eu-central lost", "moved"), BTreeSet::from(["globe"]));
     });
 }
 
