@@ -130,8 +130,9 @@ fn predict(options: &UndrainOptions) -> Result<(), Failure> {
         print_json(&forecast)?;
         return require_whole(&forecast.copies);
     }
-    let text = forecast.to_string();
-    print(if text.is_empty() { "nothing else changes" } else { text.trim_end() });
+    let effects = Forecast { copies: Vec::new(), ..forecast.clone() }.to_string();
+    print(if effects.is_empty() { "nothing else changes" } else { effects.trim_end() });
+    forecast.copies.iter().for_each(|check| print(&check.summary));
     block_on(advice_on_primaries(admin, &forecast))?.iter().for_each(print);
     require_whole(&forecast.copies)
 }

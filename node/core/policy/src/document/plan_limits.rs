@@ -83,7 +83,10 @@ fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &
                 "missing key `plan`, which a signer that is limited to plans needs",
             ),
         };
-        let help = format!("set `plan` to one of {}", listed(names()));
+        let help = format!(
+            "set `plan` to one of {}, or add the plan to this signer's `plans` in fleet.toml",
+            listed(names())
+        );
         diagnostics.error_of(cause, location, message, Some(help));
     }
 }

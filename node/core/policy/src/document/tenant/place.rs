@@ -1,6 +1,6 @@
 //! Reads places such as `country:DE`, and suggests the intended one for common mistakes.
 
-use graticule_geo::{Place, PlaceError};
+use graticule_geo::{Country, Place, PlaceError};
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{intended_country, text, warn_if_unassigned};
@@ -36,9 +36,10 @@ fn intended_place(written: &str) -> Option<String> {
     match written {
         ANYWHERE => Some("`any` can stand alone in `allow`, or as a tier of `fallback`".to_owned()),
         name if name.contains(':') || name.is_empty() => None,
-        name => {
-            Some(format!("say which kind of place: `country:{0}`, `set:{0}` or `label:{0}`", shortened(name)))
+        name if name.parse().is_ok_and(Country::is_assigned) => {
+            Some(format!("did you mean `country:{name}`?"))
         }
+        name => Some(format!("say which kind of place: `set:{0}` or `label:{0}`", shortened(name))),
     }
 }
 

@@ -155,8 +155,9 @@ fn errors_in_rules_are_reported_with_their_location() {
     5:1: error: missing key `allow`
       help: add `allow = ["set:EU"]`
     6:9: error: `EU` is no place: expected `country:DE`, `set:EU`, `label:x` or the name of a region
-      help: say which kind of place: `country:EU`, `set:EU` or `label:EU`
+      help: say which kind of place: `set:EU` or `label:EU`
     "#);
+    assert!(wrong_rules("allow = [\"DE\"]").contains("did you mean `country:DE`?"));
     assert_snapshot!(wrong_rules("allow = [\"country:UK\", \"country:de\"]"), @r"
     6:10: error: `country:UK` is no country of ISO 3166-1
       help: did you mean `country:GB`?
