@@ -128,7 +128,7 @@ pub struct Recipient {
     pub region: String,
     pub event: Event,
     pub count: u64,
-    /// From the first to the last record with it.
+    /// From the first to the last record with it, or for a key until the node has last had it.
     pub period: Period,
     /// Whether all of them were.
     pub permitted: bool,

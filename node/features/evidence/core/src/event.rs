@@ -161,7 +161,7 @@ impl fmt::Display for Event {
             Self::Key(Key { change, host, shared }) => {
                 let owner = if *shared { "the platform's wildcard key" } else { "the private key" };
                 let change = match change {
-                    KeyChange::Arrived => "arrived",
+                    KeyChange::Arrived => "arrived, and was held",
                     KeyChange::Held => "was held",
                     KeyChange::Deleted => "was deleted, or its host ceased to be the tenant's",
                 };

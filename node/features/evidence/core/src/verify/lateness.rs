@@ -294,6 +294,12 @@ impl Occurrence<'_> {
         Self { event: &Event::Decrypted, ..self }
     }
 
+    /// Returns until when the node has had the key, if the row says that it has one.
+    pub(super) fn key_held_until_s(&self) -> Option<u64> {
+        let has_key = matches!(self.event, Event::Key(key) if key.change != KeyChange::Deleted);
+        has_key.then(|| self.time.last_ms.div_ceil(1_000))
+    }
+
     /// Returns whether it is over by a time. A row can be dated just after the end of its record.
     pub(super) fn ends_by(&self, time_ms: u64) -> bool {
         let record = self.authentic.record;

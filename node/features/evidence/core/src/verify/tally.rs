@@ -122,6 +122,9 @@ impl<'a> Tally<'a> {
         for occurrence in occurrences {
             let source = Source::of(occurrence.authentic, occurrence.row);
             let Some(total) = self.totals.get_mut(&source) else { continue };
+            if let Some(end_s) = occurrence.key_held_until_s() {
+                total.usage.period = total.usage.period.hull(period.clip(end_s, end_s));
+            }
             let RowKind { rule, event, .. } = &source.kind;
             if matches!(event, Event::Relayed | Event::Answered) && !total.needs_cleartext {
                 let is_first = total.is_permitted.is_none();

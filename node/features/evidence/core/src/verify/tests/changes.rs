@@ -199,6 +199,23 @@ fn key_is_held_until_it_is_deleted() {
 }
 
 #[test]
+fn stated_time_of_a_key_includes_the_records_that_do_not_repeat_it() {
+    for change in [KeyChange::Held, KeyChange::Arrived] {
+        for (last, end_s) in [(vec![], at(3)), (vec![key(EU, 1, at(2) + 9, KeyChange::Deleted)], at(2) + 9)] {
+            let mut fleet = Fleet::after(0);
+            fleet.hour_with(0, &[], &[key(EU, 1, at(0), change)]);
+            fleet.hour_with(1, &[], &[]);
+            fleet.hour_with(2, &[], &last);
+            let audit = fleet.verify(&fleet.report(0..3));
+            let forbidden = audit.recipients.iter().find(|recipient| !recipient.permitted).unwrap();
+            assert_eq!((forbidden.period.from, forbidden.period.to), (at(0), end_s), "{audit}");
+            assert_eq!(kinds(&audit), [FindingKind::Violation]);
+            assert_eq!((audit.findings[0].from, audit.findings[0].to), (at(0), end_s));
+        }
+    }
+}
+
+#[test]
 fn node_that_was_down_during_a_move_may_delete_the_key_after_its_start() {
     let found = |residency, version, kept_s| {
         [
