@@ -64,6 +64,7 @@ pub(super) fn run(options: &CheckOptions, wiring: Wiring) -> Result<(), Failure>
         Ok((warnings, summary)) => (warnings, Some(summary)),
         Err(found) => (found, None),
     };
+    let hides_changes = options.upgrade && summary.is_none();
     refuse_hazards(&mut found, &[]);
     summary.take_if(|_| found.iter().any(Diagnostic::is_error));
     let passes = summary.is_some() && (found.is_empty() || !options.fail_on_warnings);
@@ -72,6 +73,9 @@ pub(super) fn run(options: &CheckOptions, wiring: Wiring) -> Result<(), Failure>
     } else {
         found.iter().for_each(print_error);
         summary.iter().for_each(print);
+    }
+    if hides_changes {
+        print_error("correct these errors, and repeat the command to see which defaults change");
     }
     if passes { Ok(()) } else { Err(Failure::Found) }
 }

@@ -58,6 +58,8 @@ pub enum CallRefusal {
     Status(u16),
 }
 
+const UNKNOWN_CALL: &str = "not a call that nodes forward";
+
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 impl CallError {
@@ -75,7 +77,7 @@ impl CallRefusal {
     /// The answer to an unknown call. Every release words it as a bad query of `/v1/why`.
     pub fn unknown_call() -> Self {
         let expected = "expected tenant=ID and optionally ip=ADDRESS, edge=NODE, path=/PATH";
-        bad_query(format!("not a call that nodes forward; {expected}")).into()
+        bad_query(format!("{UNKNOWN_CALL}; {expected}")).into()
     }
 
     pub(super) fn status(&self) -> u16 {
@@ -87,8 +89,13 @@ impl CallRefusal {
 
     pub(super) fn from_answer(answer: &AdminAnswer) -> Self {
         let status = answer.status;
-        serde_json::from_slice(&answer.body)
-            .map_or(Self::Status(status), |problem| Self::Problem(Problem { status, ..problem }))
+        let Ok(mut problem) = serde_json::from_slice::<Problem>(&answer.body) else {
+            return Self::Status(status);
+        };
+        if problem.detail.starts_with(UNKNOWN_CALL) {
+            "its release does not know this call; upgrade it".clone_into(&mut problem.detail);
+        }
+        Self::Problem(Problem { status, ..problem })
     }
 
     pub fn into_answer(self) -> AdminAnswer {
@@ -115,5 +122,17 @@ impl From<Panicked> for CallRefusal {
 impl From<Problem> for CallError {
     fn from(problem: Problem) -> Self {
         Self::Refused(problem.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_of_an_unknown_call_advises_an_upgrade() {
+        let refusal = CallRefusal::from_answer(&CallRefusal::unknown_call().into_answer());
+        assert_eq!(refusal.status(), 400);
+        assert_eq!(refusal.to_string(), "its release does not know this call; upgrade it");
     }
 }

@@ -192,7 +192,7 @@ const PROXIES: Change = (
 );
 const RECEIVE: Change = (
     "nodes outside the permitted regions now forward TLS connections without decrypting them",
-    "to let every node decrypt, write `receive = \"any\"` in `residency`, for a plan's tenants in the plan",
+    "to let every node decrypt, write `receive = \"any\"` beside `allow` in the tenant's or the plan's `residency`",
 );
 const RECEIVE_ALLOWED: Change = (
     "a tenant or route with its own `residency` now keeps the `receive = \"allowed\"` of the rules that it replaces",
