@@ -36,7 +36,8 @@ impl From<&Headers> for HeaderMap {
         for line in &headers.storage.lines {
             let value = HeaderValue::from_maybe_shared(text.slice(line.value_place()));
             // Both are valid: they were parsed, or written by this node.
-            if let (Ok(name), Ok(value)) = (header_name(line.name(&headers.storage.text)), value) {
+            if let (Ok(name), Ok(mut value)) = (header_name(line.name(&headers.storage.text)), value) {
+                value.set_sensitive(is_unique(&name));
                 map.append(name, value);
             }
         }
@@ -48,9 +49,16 @@ impl From<&Headers> for HeaderMap {
 fn header_name(name: &[u8]) -> Result<HeaderName, InvalidHeaderName> {
     match name {
         b"proxy-status" => Ok(const { HeaderName::from_static("proxy-status") }),
+        b"x-request-id" => Ok(const { HeaderName::from_static("x-request-id") }),
         b"x-graticule-region" => Ok(const { HeaderName::from_static("x-graticule-region") }),
         _ => HeaderName::from_bytes(name),
     }
+}
+
+/// Returns whether a header has another value in each message. HPACK's table would fill up with them, and the encoder would
+/// compare each new value with all of those. It leaves out values that are marked as sensitive.
+fn is_unique(name: &HeaderName) -> bool {
+    matches!(name.as_str(), "x-request-id" | "traceparent" | "ratelimit")
 }
 
 #[cfg(test)]
@@ -58,6 +66,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn only_values_that_never_repeat_stay_out_of_the_table_of_hpack() {
+        let map =
+            HeaderMap::from(&Headers::from_iter([("X-Request-Id", "7d2e"), ("x-graticule-region", "eu")]));
+        assert!(map["x-request-id"].is_sensitive());
+        assert!(!map["x-graticule-region"].is_sensitive());
+    }
 
     proptest! {
         #[test]
