@@ -127,7 +127,7 @@ fn directory_is_rehearsed_with_the_tenants_that_apply_would_keep() {
         let admin = running.fleet.nodes[0].admin.to_string();
         let arguments = ["rehearse", directory.to_str().unwrap(), "--admin", &admin, "--json"];
         let found: Value = sim(&arguments).await.ended_with(1).json();
-        assert_eq!(tenants(&found, "eu-central lost", "pinned"), BTreeSet::from(["signed-up"]));
+        assert_eq!(tenants(&found, "eu-central lost", "refused"), BTreeSet::from(["signed-up"]));
         assert_eq!(tenants(&found, "eu-central lost", "moved"), BTreeSet::from(["globe"]));
     });
 }
