@@ -19,6 +19,8 @@ from servers import Backend, Receiver, Resolver
 DOMAIN = "www.marked-shop.example"
 CONSUMER = "marked-consumer"
 PAYMENT_ID = "cus_marked"
+# Each node looks at a domain that is ready every 30 s, in rounds of a second.
+DOMAIN_NOTICED_S = 35
 
 
 class TwoMonths(Case):
@@ -109,6 +111,7 @@ class TwoMonths(Case):
         self.first_key = self.keys["acme"]
         self.keys["acme"] = self.api("POST", f"acme/consumers/{CONSUMER}/keys", {})["key"]
         self.resolver.aliases[DOMAIN] = "elsewhere.example"
+        self.domain_moved_s = time.monotonic()
         self.use("/2031-02/pro", 40)
         self.receiver.until("quota.warning", tenant="acme", limit=50, resets="2031-03-01T00:00:00Z")
         self.assertRaisesRegex(AssertionError, "--resend late", self.send_to_metering)
@@ -162,6 +165,8 @@ class TwoMonths(Case):
 
     def erase(self) -> None:
         """One node is away, and events and a usage record still wait."""
+        # A node that has not seen the domain fail has no event for its return.
+        time.sleep(max(0, self.domain_moved_s + DOMAIN_NOTICED_S - time.monotonic()))
         self.receiver.stop()
         self.resolver.aliases[DOMAIN] = "acme.app.test"
         self.use("/2031-03/pro", 40)
