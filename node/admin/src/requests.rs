@@ -145,8 +145,6 @@ fn merge(
     }
     let explained = |(node, error): (NodeName, CallError)| {
         let error = match error {
-            // The query is valid, so the node does not know the call.
-            _ if error.status() == Some(400) => "its release keeps no requests; upgrade it".to_owned(),
             CallError::Dead => "it is down or cut off".to_owned(),
             error => error.to_string(),
         };

@@ -17,7 +17,7 @@ use graticule_node_cli::remote::RemoteAccess;
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::policy::Primary;
-use graticule_node_reader::source::MANAGED_MARK;
+use graticule_node_reader::source;
 use graticule_node_runtime::world::{Disk, World};
 
 use super::setting::{Demand, Setting};
@@ -43,9 +43,7 @@ pub(crate) fn documents_after_apply(
     let local = Documents::new(path.to_owned(), World::system().disk)
         .export(local.policy().digest)
         .map_err(|error| Failure::with_cause(format!("cannot read {}", path.display()), error))?;
-    let is_managed = |(file, contents): &File| {
-        file.starts_with("tenants/") && contents.starts_with(MANAGED_MARK.as_bytes())
-    };
+    let is_managed = |(file, contents): &File| file.starts_with("tenants/") && source::is_managed(contents);
     let is_document =
         |(file, _): &File| file.parse::<DocumentPath>().is_ok_and(|path| path.kind() != DocumentKind::File);
     let (managed, mut others): (Vec<_>, Vec<_>) = published(access)?.into_iter().partition(is_managed);

@@ -1,5 +1,6 @@
 //! Tests of how the answers of nodes become one response.
 
+use graticule_node_control::peer_calls::body_of;
 use serde_json::json;
 
 use super::*;
@@ -18,13 +19,14 @@ fn matches(times: &[&str], has_withheld: bool) -> Matches {
 #[test]
 fn response_has_the_newest_matches_and_names_every_gap() {
     let node = |name: &str| name.parse::<NodeName>().unwrap();
+    let unknown_call = body_of(CallRefusal::unknown_call().into_answer(), 200).unwrap_err();
     let answers = Answers {
         replies: vec![
             (node("a"), matches(&["4", "1"], false)),
             (node("b"), matches(&["3", "2"], true)),
             (node("broken"), LargeJson::from_encoded("{")),
         ],
-        missing: vec![(node("dead"), CallError::Dead), (node("old"), CallRefusal::unknown_call().into())],
+        missing: vec![(node("dead"), CallError::Dead), (node("old"), unknown_call)],
     };
     let found = merge(answers, read_cursor("a:1,dead:5").unwrap(), 3);
     let times: Vec<_> = found.requests.iter().map(|request| request.item.time.as_str()).collect();
@@ -34,7 +36,7 @@ fn response_has_the_newest_matches_and_names_every_gap() {
         found.missing_nodes.iter().map(|node| format!("{}: {}", node.node, node.error)).collect();
     assert_eq!(
         missing[..2],
-        ["dead: it is down or cut off", "old: its release keeps no requests; upgrade it"]
+        ["dead: it is down or cut off", "old: its release does not know this call; upgrade it"]
     );
     assert!(missing[2].starts_with("broken: its answer cannot be read"), "{missing:?}");
 }

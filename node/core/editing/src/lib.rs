@@ -28,6 +28,7 @@ pub use closed_routes::{
 };
 pub use domains::{PROOFS, has_match_for, has_own_hosts, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
+pub use graticule_node_reader::source::is_managed;
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
@@ -37,6 +38,6 @@ pub use revocation::{
 };
 pub use rollback::{Reach, keep_in_rollback};
 pub use side_effects::{SideEffect, side_effects};
-pub use text::{from_toml, is_managed, to_toml, unmanaged};
+pub use text::{from_toml, to_toml, unmanaged};
 pub use transplant::transplant;
 pub use values::{METADATA, OWNER, TOP_UP_MEMORY_S, TOP_UPS, bind_top_ups, date_billing_day, date_top_ups};

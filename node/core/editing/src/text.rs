@@ -3,15 +3,10 @@
 //! The layout is a stored format, which the serializer of `toml` does not produce: `graticule apply` writes an exported
 //! file again to find out whether it was edited, also if an earlier release has exported it.
 
-use graticule_node_reader::source::MANAGED_MARK;
+use graticule_node_reader::source::{MANAGED_MARK, is_managed};
 use serde_json::Value;
 
 use crate::json::Object;
-
-/// Returns whether the tenant API has written this text of a document.
-pub fn is_managed(text: &[u8]) -> bool {
-    text.starts_with(MANAGED_MARK.as_bytes())
-}
 
 /// Returns a text without the line that marks it as managed by the tenant API.
 pub fn unmanaged(text: &str) -> &str {

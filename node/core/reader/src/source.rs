@@ -6,6 +6,11 @@ use graticule_node_base::signer_key::SignedBy;
 /// no digest.
 pub const MANAGED_MARK: &str = "# Managed by the tenant API";
 
+/// Returns whether the tenant API has written this text of a document.
+pub fn is_managed(text: &[u8]) -> bool {
+    text.starts_with(MANAGED_MARK.as_bytes())
+}
+
 /// The source of one document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use graticule_node_policy::document::changes::{self, Move, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
 use graticule_node_policy::policy::{Tenant, TenantId};
-use graticule_node_reader::source::MANAGED_MARK;
+use graticule_node_reader::source;
 
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::compared_files::ComparedFiles;
@@ -112,8 +112,7 @@ pub(super) fn undone_move(catalogue: &Catalogue, revisions: &[Revision]) -> Opti
 
 /// Returns whether the tenant API has written a document.
 pub(super) fn is_managed(document: &SignedDocument) -> bool {
-    document.path.is_tenant()
-        && document.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
+    document.path.is_tenant() && document.contents.as_ref().is_some_and(|text| source::is_managed(text))
 }
 
 /// Returns whether the documents from before a change permit something that those of the change do not.
@@ -175,6 +174,8 @@ pub(super) fn may_name(document: &SignedDocument, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_reader::source::MANAGED_MARK;
+
     use super::*;
     use crate::history::testing::{
         Author, BOTH, GERMANY, append, founded, halt, immediate, published, stage, tenant,

@@ -2,7 +2,7 @@
 //! and the uploads that no document refers to any more.
 
 use graticule_node_policy::policy::TenantId;
-use graticule_node_reader::source::MANAGED_MARK;
+use graticule_node_reader::source::is_managed;
 
 use super::Catalogue;
 use super::document_record::DocumentRecord;
@@ -47,8 +47,7 @@ impl Catalogue {
         let others =
             self.documents().filter(|other| Some(&other.path) != uploader.as_ref() && !other.path.is_file());
         others.flat_map(DocumentRecord::current_versions).any(|signed| {
-            signed.contents.as_ref().is_some_and(|text| !text.starts_with(MANAGED_MARK.as_bytes()))
-                && names(signed, path)
+            signed.contents.as_ref().is_some_and(|text| !is_managed(text)) && names(signed, path)
         })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
-use graticule_node_reader::source::{MANAGED_MARK, Source};
+use graticule_node_reader::source::{Source, is_managed};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::parsed;
@@ -78,7 +78,7 @@ impl TenantReader<'_> {
         let origin = Origin {
             signed_by: source.signed_by.as_ref(),
             life: life.as_ref(),
-            is_managed: text.as_str().starts_with(MANAGED_MARK),
+            is_managed: is_managed(text.as_str().as_bytes()),
             own_keys: own_keys(tree.as_table().unwrap_or_default()),
             ..Origin::default()
         };
