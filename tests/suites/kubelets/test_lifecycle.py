@@ -110,10 +110,15 @@ class Lifecycle(Guided):
         eventually("the Job knows of the tenant", lambda: "tenants/own.toml" in self.secret("history", "record"))
         self.lose_volumes(0, 1, 2)
         eventually("an Event names the repair", lambda: "helm upgrade" in self.events("RepairNeeded"))
+        self.sh(f"command {UPGRADE.partition(' --wait')[0]}")
+        setup = "logs", "-n", FIRST, "--selector=app.kubernetes.io/name=graticule-bootstrap"
+        eventually("the setup Job waits for consent", lambda: "accept-loss" in kubectl(*setup))
         self.assertNotIn("1/1", kubectl("get", "pods", "-n", FIRST, NODES))
         self.assertIn("history-missing", self.admin("status", "--json"))
-        self.sh(UPGRADE)
+        record = "secret", "-n", FIRST, f"{NAME}-history"
+        kubectl("annotate", *record, "graticule.example/accept-loss=true")
         self.until_served()
+        eventually("the consent is used up", lambda: "accept-loss" not in kubectl("get", *record, "-o=jsonpath={.metadata.annotations}"))
 
     def test_upgrade_from_the_previous_release(self) -> None:
         # The pods of 0.5.0 fail their probe as soon as they drain, which leaves a load balancer only 4 s.

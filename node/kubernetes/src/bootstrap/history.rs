@@ -12,6 +12,7 @@ use super::keys::{ADMIN_CERTIFICATE, OPERATOR, SIGNING_KEY};
 use super::port_forward::PortForward;
 use super::program::Program;
 use super::record::Record;
+use super::repair::check_replaceable;
 use super::sealing::ROOT_KEY;
 use super::settings::{InvalidSettings, Settings};
 use super::store::Store;
@@ -33,6 +34,9 @@ pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Prog
     } else if settings.await_restore {
         bail!("waiting for `graticule snapshot restore`, as controller.awaitRestore says");
     } else {
+        if let Some(record) = Record::read(settings, store).await? {
+            check_replaceable(settings, &record)?;
+        }
         // `history init` refuses while an archive has snapshots, so the Job then waits for a restore too.
         fleet.begin(first).await?;
         first.as_str()

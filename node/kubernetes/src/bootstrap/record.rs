@@ -22,6 +22,9 @@ pub(super) struct Record {
     pub(super) other_member: Option<String>,
     /// A document that neither `documents` nor the controller would bring back.
     pub(super) irreplaceable: Option<String>,
+    /// Whether the record's Secret has the annotation [`ACCEPT_LOSS`].
+    #[serde(skip)]
+    pub(super) is_loss_accepted: bool,
 }
 
 /// The part of `graticule status --json` that lists the members.
@@ -70,12 +73,16 @@ impl Record {
     /// Returns `None` if no Job of this or a later release has seen a history.
     pub(super) async fn read(settings: &Settings, store: &Store) -> anyhow::Result<Option<Self>> {
         let secret = store.secret(&settings.record_secret()).await?;
-        let record = secret.text(FILE).map(serde_json::from_str).transpose();
-        record.with_context(|| format!("the Secret {} is invalid; delete it", secret.name()))
+        let record = secret.text(FILE).map(serde_json::from_str::<Self>).transpose();
+        let record = record.with_context(|| format!("the Secret {} is invalid; delete it", secret.name()))?;
+        let is_loss_accepted = secret.annotation(ACCEPT_LOSS) == Some("true");
+        Ok(record.map(|record| Self { is_loss_accepted, ..record }))
     }
 
     pub(super) async fn save(&self, settings: &Settings, store: &Store) -> anyhow::Result<()> {
         let mut secret = store.secret(&settings.record_secret()).await?;
+        // There is a history again, and the consent to one loss does not cover the next.
+        store.remove_annotation(&mut secret, ACCEPT_LOSS).await?;
         store.save(&mut secret, files([(FILE, &serde_json::to_string(self)?)])).await?;
         // Pods that find this file no longer start with the tenants that the history has imported.
         let mut keys = store.secret(&settings.keys_secret()).await?;
@@ -83,6 +90,8 @@ impl Record {
     }
 }
 
+/// The annotation with which an operator lets the setup Job begin a history that lacks a part of the recorded one.
+pub(super) const ACCEPT_LOSS: &str = "graticule.example/accept-loss";
 const FILE: &str = "record";
 /// A Secret holds 1 MiB, and JSON escapes some characters.
 const DOCUMENTS_BYTES_MAX: usize = 400 << 10;

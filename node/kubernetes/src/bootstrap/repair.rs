@@ -8,7 +8,7 @@ use graticule_node_api::history::History;
 
 use super::history::Fleet;
 use super::program::Program;
-use super::record::Record;
+use super::record::{ACCEPT_LOSS, Record};
 use super::settings::{InvalidSettings, Settings};
 use super::store::Store;
 
@@ -46,11 +46,9 @@ enum Obstacle {
     SameVolume(String),
     #[error("the pods have different histories; compare `graticule history show` at each, and recover one")]
     Conflict,
-    #[error(
-        "{0} belongs to the fleet, and may have the history; let the pods reach it, or if it is lost too, {BY_HAND}"
-    )]
+    #[error("{0} belongs to the fleet, and may have the history, so let the pods reach it")]
     OtherMember(String),
-    #[error("the history is lost, and had {0}, which the controller would not publish again; {BY_HAND}")]
+    #[error("the history is lost, and had {0}, which the controller would not publish again")]
     Irreplaceable(String),
     #[error("the history is lost, and controller.awaitRestore is set; run `graticule snapshot restore`")]
     AwaitsRestore,
@@ -79,7 +77,7 @@ pub(super) async fn attempt(settings: &Settings, store: &Store, has_warned: &mut
         store.announce(&settings.cluster.name, NEEDED, &obstacle.to_string()).await?;
         *has_warned = true;
     }
-    let done = match decide(settings, &record, &pods).map_err(Obstacle::into_error)? {
+    let done = match decide(settings, &record, &pods).map_err(|obstacle| obstacle.into_error(settings))? {
         Repair::Recover(pod) => {
             fleet.sign(pod, "recovering the history", &["history", "recover", "--others-are-gone"]).await?;
             format!("most voters have lost their volumes; the history continues from {pod}")
@@ -151,20 +149,41 @@ fn decide<'p>(settings: &Settings, record: &Record, pods: &'p [Pod]) -> Result<R
     }
 }
 
+/// Fails if a new history would drop a part of the recorded one, unless the operator has accepted that.
+///
+/// The setup Job runs at every upgrade, also at an automatic one, so an upgrade alone is no consent.
+pub(super) fn check_replaceable(settings: &Settings, record: &Record) -> anyhow::Result<()> {
+    let other_member = record.other_member.clone().map(Obstacle::OtherMember);
+    match other_member.or_else(|| record.irreplaceable.clone().map(Obstacle::Irreplaceable)) {
+        Some(obstacle) if !record.is_loss_accepted => anyhow::bail!(obstacle.with_remedies(settings)),
+        _ => Ok(()),
+    }
+}
+
 impl Obstacle {
     /// Returns an error that ends the Job, unless the obstacle may pass by itself.
-    fn into_error(self) -> anyhow::Error {
+    fn into_error(self, settings: &Settings) -> anyhow::Error {
         match self {
             Self::Silent(_) | Self::VotersRemain | Self::SameVolume(_) => self.into(),
-            _ => InvalidSettings(self.to_string()).into(),
+            Self::OtherMember(_) | Self::Irreplaceable(_) => {
+                InvalidSettings(self.with_remedies(settings)).into()
+            }
+            Self::Conflict | Self::AwaitsRestore => InvalidSettings(self.to_string()).into(),
         }
+    }
+
+    fn with_remedies(&self, settings: &Settings) -> String {
+        let (namespace, secret) = (&settings.namespace, settings.record_secret());
+        format!(
+            "{self}; to get a lost history back, run `graticule history recover` if a pod has a copy, or \
+             `graticule snapshot restore` if you have a backup; to begin a new one instead, run \
+             `kubectl annotate secret -n {namespace} {secret} {ACCEPT_LOSS}=true` and `helm upgrade`"
+        )
     }
 }
 
 /// The reason of the Event that names an obstacle.
 pub(super) const NEEDED: &str = "RepairNeeded";
-const BY_HAND: &str = "run `graticule history recover` if a pod has a copy, `graticule snapshot restore` if you have a backup, \
-    or else `helm upgrade`, which begins a new history";
 
 #[cfg(test)]
 mod tests;

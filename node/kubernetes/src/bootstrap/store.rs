@@ -98,6 +98,14 @@ impl Store {
         self.write(stored, files).await
     }
 
+    pub(super) async fn remove_annotation(&self, stored: &mut Stored, name: &str) -> anyhow::Result<()> {
+        let annotations = stored.secret.as_mut().and_then(|secret| secret.metadata.annotations.as_mut());
+        if annotations.and_then(|annotations| annotations.remove(name)).is_none() {
+            return Ok(());
+        }
+        self.write(stored, Files::new()).await
+    }
+
     async fn write(&self, stored: &mut Stored, files: Files) -> anyhow::Result<()> {
         let name = &stored.name;
         let mut secret =
@@ -167,6 +175,10 @@ impl Store {
 impl Stored {
     pub(super) fn name(&self) -> &str {
         &self.name
+    }
+
+    pub(super) fn annotation(&self, name: &str) -> Option<&str> {
+        Some(self.secret.as_ref()?.metadata.annotations.as_ref()?.get(name)?)
     }
 
     pub(super) fn bytes(&self, file: &str) -> Option<&[u8]> {

@@ -96,6 +96,21 @@ fn tenants_of_others_are_restored_or_recovered_but_never_dropped() {
 }
 
 #[test]
+fn upgrade_drops_tenants_or_members_only_with_consent() {
+    assert!(check_replaceable(&settings(), &record()).is_ok());
+    for lost in [
+        Record { irreplaceable: Some("tenants/a.toml".to_owned()), ..record() },
+        Record { other_member: Some("us".to_owned()), ..record() },
+    ] {
+        let error = check_replaceable(&settings(), &lost).unwrap_err();
+        let command = "`kubectl annotate secret -n edge n-history graticule.example/accept-loss=true`";
+        assert!(error.to_string().contains(command), "{error}");
+        assert!(!error.is::<InvalidSettings>(), "the Job must wait for a restore");
+        assert!(check_replaceable(&settings(), &Record { is_loss_accepted: true, ..lost }).is_ok());
+    }
+}
+
+#[test]
 fn record_names_what_a_new_history_would_lack() {
     let program = Program::new().unwrap();
     let record = || Record::new(&settings(), &program, "x", r#"{"nodes": []}"#, BTreeSet::new()).unwrap();
