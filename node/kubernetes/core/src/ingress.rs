@@ -6,6 +6,7 @@ use crate::settings::Settings;
 
 mod aliases;
 mod annotations;
+mod authorities;
 mod authorizer;
 mod backend;
 mod canary;
@@ -28,6 +29,7 @@ mod variables;
 
 pub use annotations::is_loss;
 pub(crate) use annotations::{CLOSED, DIFFERENT, NOT_SERVED, foreign_restriction};
+pub(crate) use authorities::separate_authorities;
 use canary::Canary;
 pub use classes::class_of;
 pub(crate) use classes::{DEFAULT_CLASS, report_all};

@@ -63,6 +63,9 @@ pub fn translate_after(
         let accepted = ownership.accepted.remove(&listener).unwrap_or_default();
         let mut hosts = Hosts::group(accepted, &ownership, settings, &mut reports);
         certificates::assign(&routing.certificates, &mut hosts, &mut memory, &mut reports);
+        for tenant in hosts.tenants.values_mut() {
+            ingress::separate_authorities(tenant, &mut reports);
+        }
         installation::apply(hosts.tenants.values_mut(), resources, settings);
         tenants.extend(hosts.tenants.into_values().map(|tenant| (tenant.id.clone(), Arc::new(tenant))));
     }

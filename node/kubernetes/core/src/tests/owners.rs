@@ -95,6 +95,35 @@ fn guest_is_served_without_the_owner_and_cannot_close_its_paths() {
 }
 
 #[test]
+fn ca_of_a_guest_never_vouches_for_clients_of_the_owner() {
+    const GUEST: &str = "/blog kubernetes:blog/web:http";
+    for (owner, guest, expected) in [
+        ("on", "on", &[GUEST, SHOP][..]),
+        ("optional", "on", &[SHOP]),
+        ("on", "optional", &[SHOP]),
+        ("optional", "optional", &[SHOP]),
+    ] {
+        let mut cluster = three_teams();
+        for (namespace, path, mode) in [("shop", "/", owner), ("blog", "/blog", guest)] {
+            let ca = rcgen::generate_simple_self_signed([namespace.to_owned()]).unwrap().cert.pem();
+            let (secret, data) = (format!("{namespace}/ca"), k8s_openapi::ByteString(ca.into_bytes()));
+            cluster.add(Kind::Secret, &secret, json!({"data": {"ca.crt": data}}));
+            let annotations = [("auth-tls-secret", secret.as_str()), ("auth-tls-verify-client", mode)];
+            cluster.add(Kind::Ingress, &format!("{namespace}/a"), ingress("a.test", &[path], &annotations));
+        }
+        cluster.annotate(Kind::Ingress, "shop/a", GUESTS_ANNOTATION, "blog");
+        let translation = cluster.translate();
+        let forwarded: Vec<_> =
+            served(&translation).into_iter().filter(|rule| !rule.ends_with("503")).collect();
+        assert_eq!(forwarded, expected, "{owner}, {guest}");
+        let document = translation.tenants["a.test"].document();
+        assert_eq!(document["consumers"].as_object().unwrap().len(), expected.len(), "{owner}, {guest}");
+        let is_reported = events(&translation, "blog/a").contains(&crate::ingress::CLOSED);
+        assert_eq!(is_reported, expected.len() == 1, "{owner}, {guest}");
+    }
+}
+
+#[test]
 fn reservation_evicts_a_stranger() {
     let mut cluster = three_teams();
     add_secured(&mut cluster, "blog/a", "/blog");
