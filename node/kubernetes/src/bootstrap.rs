@@ -14,6 +14,7 @@ mod documents;
 mod history;
 mod invitation;
 mod keys;
+mod obstacle;
 mod port_forward;
 mod program;
 mod record;

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use graticule_node_api::history::History;
 
 use super::history::Fleet;
+use super::obstacle::Obstacle;
 use super::program::Program;
-use super::record::{ACCEPT_LOSS, Record};
-use super::settings::{InvalidSettings, Settings};
+use super::record::Record;
+use super::settings::Settings;
 use super::store::Store;
 
 /// A pod of the release, or one that has left a volume behind.
@@ -29,29 +30,6 @@ enum Repair<'p> {
     Restore(&'p str),
     /// Begin a history at this pod, to which the controller publishes its tenants again.
     Begin(&'p str),
-}
-
-/// Why the Job changes nothing.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum Obstacle {
-    #[error(
-        "{0} does not answer, and its volume may have the history; start that pod, or delete the claim data-{0}"
-    )]
-    Silent(String),
-    #[error("most voters still have their disks, but elect no leader; check the network between the pods")]
-    VotersRemain,
-    #[error(
-        "{0} has lost the history, but has the same claim as before; mount its former disk, or delete the claim data-{0} and the pod"
-    )]
-    SameVolume(String),
-    #[error("the pods have different histories; compare `graticule history show` at each, and recover one")]
-    Conflict,
-    #[error("{0} belongs to the fleet, and may have the history, so let the pods reach it")]
-    OtherMember(String),
-    #[error("the history is lost, and had {0}, which the controller would not publish again")]
-    Irreplaceable(String),
-    #[error("the history is lost, and controller.awaitRestore is set; run `graticule snapshot restore`")]
-    AwaitsRestore,
 }
 
 /// `has_warned` says whether an earlier attempt of this Job has written the Event about a kept claim.
@@ -146,39 +124,6 @@ fn decide<'p>(settings: &Settings, record: &Record, pods: &'p [Pod]) -> Result<R
         Err(Obstacle::Irreplaceable(path.clone()))
     } else {
         Ok(Repair::Begin(&best.name))
-    }
-}
-
-/// Fails if a new history would drop a part of the recorded one, unless the operator has accepted that.
-///
-/// The setup Job runs at every upgrade, also at an automatic one, so an upgrade alone is no consent.
-pub(super) fn check_replaceable(settings: &Settings, record: &Record) -> anyhow::Result<()> {
-    let other_member = record.other_member.clone().map(Obstacle::OtherMember);
-    match other_member.or_else(|| record.irreplaceable.clone().map(Obstacle::Irreplaceable)) {
-        Some(obstacle) if !record.is_loss_accepted => anyhow::bail!(obstacle.with_remedies(settings)),
-        _ => Ok(()),
-    }
-}
-
-impl Obstacle {
-    /// Returns an error that ends the Job, unless the obstacle may pass by itself.
-    fn into_error(self, settings: &Settings) -> anyhow::Error {
-        match self {
-            Self::Silent(_) | Self::VotersRemain | Self::SameVolume(_) => self.into(),
-            Self::OtherMember(_) | Self::Irreplaceable(_) => {
-                InvalidSettings(self.with_remedies(settings)).into()
-            }
-            Self::Conflict | Self::AwaitsRestore => InvalidSettings(self.to_string()).into(),
-        }
-    }
-
-    fn with_remedies(&self, settings: &Settings) -> String {
-        let (namespace, secret) = (&settings.namespace, settings.record_secret());
-        format!(
-            "{self}; to get a lost history back, run `graticule history recover` if a pod has a copy, or \
-             `graticule snapshot restore` if you have a backup; to begin a new one instead, run \
-             `kubectl annotate secret -n {namespace} {secret} {ACCEPT_LOSS}=true` and `helm upgrade`"
-        )
     }
 }
 

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::*;
+use crate::bootstrap::obstacle::check_replaceable;
+use crate::bootstrap::settings::InvalidSettings;
 
 fn settings() -> Settings {
     let written = json!({
