@@ -48,7 +48,7 @@ impl Discovery {
             consul_watches: Semaphore::new(
                 config.consul.as_ref().map_or(0, |consul| consul.watches_max as usize),
             ),
-            namespace_watches: Semaphore::new(NAMESPACES_MAX),
+            namespace_watches: Semaphore::new(NAMESPACE_WATCHES_MAX),
             world,
             config,
             background,
@@ -87,7 +87,7 @@ impl Discovery {
 
 /// Short, because pods come and go as soon as their registry is back.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
-pub(super) const NAMESPACES_MAX: usize = 1_000;
+const NAMESPACE_WATCHES_MAX: usize = 1_000;
 /// The queries to a registry of the operator. One tenant alone gets 16.
 const QUERIES: ShareLimits = ShareLimits { permits: 32, reserved: 0 };
 /// The same for DNS, where a tenant can choose names that are never answered.

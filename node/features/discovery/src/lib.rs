@@ -54,7 +54,9 @@ impl Followers {
             self.services.insert(key, task::spawn("discovery", reporting));
         } else if service.registry == Registry::Kubernetes {
             let watch = self.watches.entry(self.scope(&service));
-            watch.or_insert_with_key(|namespace| Watch::start(discovery, namespace.clone())).add(service);
+            watch
+                .or_insert_with_key(|namespace| Watch::start(discovery, namespace.clone(), payer))
+                .add(service);
         } else {
             self.services
                 .insert(key, task::spawn("discovery", registries::follow(discovery, service, payer)));

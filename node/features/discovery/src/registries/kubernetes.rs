@@ -1,4 +1,4 @@
-//! Lists and watches the endpoint slices of one namespace, or of the cluster.
+//! Lists and watches the endpoint slices of one namespace, or of the cluster. Without a free watch, it repeats the list.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -10,15 +10,15 @@ use crate::protocols::kubernetes::{Event, EventLines, Mirror, Slices, list_targe
 use graticule_node_base::backoff::Backoff;
 use graticule_node_base::shares::Lane;
 use graticule_node_policy::policy::{Registry, Service};
-use graticule_node_routing::pool::SourceReport;
+use graticule_node_routing::pool::{Payer, SourceReport};
 use graticule_node_runtime::task::{self, Task};
 use http::StatusCode;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SemaphorePermit};
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
-use crate::context::{BACKOFF, Discovery, NAMESPACES_MAX};
+use crate::context::{BACKOFF, Discovery};
 
 /// A running watch, which ends when this is dropped.
 pub(crate) struct Watch {
@@ -29,14 +29,21 @@ pub(crate) struct Watch {
 struct Scope {
     discovery: Rc<Discovery>,
     namespace: Option<Box<str>>,
+    /// The tenant of the first service, whose turns the lists take.
+    payer: Payer,
     mirror: RefCell<Mirror>,
     changed: Notify,
 }
 
 impl Watch {
-    pub(crate) fn start(discovery: Rc<Discovery>, namespace: Option<Box<str>>) -> Self {
-        let scope =
-            Rc::new(Scope { discovery, namespace, mirror: RefCell::default(), changed: Notify::new() });
+    pub(crate) fn start(discovery: Rc<Discovery>, namespace: Option<Box<str>>, payer: Payer) -> Self {
+        let scope = Rc::new(Scope {
+            discovery,
+            namespace,
+            payer,
+            mirror: RefCell::default(),
+            changed: Notify::new(),
+        });
         let tasks = [
             task::spawn("discovery", Rc::clone(&scope).follow()),
             task::spawn("discovery", Rc::clone(&scope).report()),
@@ -57,14 +64,11 @@ impl Watch {
 impl Scope {
     async fn follow(self: Rc<Self>) {
         let Some(client) = self.discovery.client(Registry::Kubernetes) else { return };
-        if self.discovery.namespace_watches.available_permits() == 0 {
-            self.fail(&format!("a node watches at most {NAMESPACES_MAX} namespaces; set `discovery.kubernetes.all_namespaces`"));
-        }
-        let _watching = self.discovery.namespace_watches.acquire().await;
+        let mut watching = None;
         let mut backoff = BACKOFF;
         loop {
             // Every error leads to a new list: a restored API server accepts a version from its future, and sends nothing.
-            let Err(error) = Box::pin(self.list_and_watch(client, &mut backoff)).await;
+            let Err(error) = Box::pin(self.list_and_watch(client, &mut watching, &mut backoff)).await;
             if error.has_status(StatusCode::FORBIDDEN) {
                 self.fail(&format!("the node needs `list` and `watch` on `endpointslices`: {error}"));
             } else if !(error.has_status(StatusCode::GONE) && backoff.is_reset()) {
@@ -75,14 +79,23 @@ impl Scope {
         }
     }
 
-    async fn list_and_watch(
-        &self,
+    async fn list_and_watch<'s>(
+        &'s self,
         client: Client<'_>,
+        watching: &mut Option<SemaphorePermit<'s>>,
         backoff: &mut Backoff,
     ) -> Result<Infallible, QueryError> {
-        let slices = self.list(client).await?;
-        if let Some(previous) = self.update(|mirror| mirror.handle_list(slices)) {
-            let _ = self.discovery.background.run(move || drop(previous)).await;
+        loop {
+            let slices = self.list(client).await?;
+            if let Some(previous) = self.update(|mirror| mirror.handle_list(slices)) {
+                let _ = self.discovery.background.run(move || drop(previous)).await;
+            }
+            *watching = watching.take().or_else(|| self.discovery.namespace_watches.try_acquire().ok());
+            if watching.is_some() {
+                break;
+            }
+            self.recover(backoff);
+            sleep(POLL_INTERVAL).await;
         }
         loop {
             let next = Instant::now() + WATCH_INTERVAL_MIN;
@@ -92,7 +105,7 @@ impl Scope {
     }
 
     async fn list(&self, client: Client<'_>) -> Result<Slices, QueryError> {
-        let _turn = self.discovery.turn(Registry::Kubernetes, Lane::of(None)).await;
+        let _turn = self.discovery.turn(Registry::Kubernetes, Lane::of(self.payer.clone())).await;
         let mut slices = Slices::default();
         let mut next = Some(String::new());
         while let Some(token) = next {
@@ -131,10 +144,14 @@ impl Scope {
                     consume_budget().await;
                 }
             }
-            backoff.reset();
-            if self.update(|mirror| mirror.set_error(None)) {
-                tracing::info!(namespace = self.namespace.as_deref(), "watching endpoint slices again");
-            }
+            self.recover(backoff);
+        }
+    }
+
+    fn recover(&self, backoff: &mut Backoff) {
+        backoff.reset();
+        if self.update(|mirror| mirror.set_error(None)) {
+            tracing::info!(namespace = self.namespace.as_deref(), "watching endpoint slices again");
         }
     }
 
@@ -167,6 +184,8 @@ impl Scope {
 }
 
 const PAGE_BYTES_MAX: usize = 32 << 20;
+/// The time between the lists of a namespace without a watch.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Limits the requests to a server that ends every watch at once.
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const RECOVERY_TIME: Duration = Duration::from_millis(200);
