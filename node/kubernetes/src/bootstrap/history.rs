@@ -34,11 +34,12 @@ pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Prog
     } else if settings.await_restore {
         bail!("waiting for `graticule snapshot restore`, as controller.awaitRestore says");
     } else {
-        if let Some(record) = Record::read(settings, store).await? {
-            check_replaceable(settings, &record)?;
+        let record = Record::read(settings, store).await?;
+        if let Some(record) = &record {
+            check_replaceable(settings, record)?;
         }
         // `history init` refuses while an archive has snapshots, so the Job then waits for a restore too.
-        fleet.begin(first).await?;
+        fleet.begin(first, record.as_ref()).await?;
         first.as_str()
     };
     fleet.update(pod).await?;
@@ -77,8 +78,7 @@ impl<'a> Fleet<'a> {
 
     /// Begins the history with the documents that the nodes use, which may be those of an installation without the
     /// controller. In place of a lost one, it gets the recorded documents, and none of the tenants that were imported.
-    pub(super) async fn begin(&self, pod: &str) -> anyhow::Result<()> {
-        let record = Record::read(self.settings, self.store).await?;
+    pub(super) async fn begin(&self, pod: &str, record: Option<&Record>) -> anyhow::Result<()> {
         self.program.create_directory("first/tenants")?;
         for (directory, name) in &self.settings.config_maps {
             if record.is_none() || directory != "tenants" {

@@ -30,14 +30,19 @@ pub(super) enum Obstacle {
 ///
 /// The setup Job runs at every upgrade, also at an automatic one, so an upgrade alone is no consent.
 pub(super) fn check_replaceable(settings: &Settings, record: &Record) -> anyhow::Result<()> {
-    let other_member = record.other_member.clone().map(Obstacle::OtherMember);
-    match other_member.or_else(|| record.irreplaceable.clone().map(Obstacle::Irreplaceable)) {
+    match Obstacle::to_new_history(record) {
         Some(obstacle) if !record.is_loss_accepted => anyhow::bail!(obstacle.with_remedies(settings)),
         _ => Ok(()),
     }
 }
 
 impl Obstacle {
+    /// Returns what a new history would drop of the recorded one.
+    pub(super) fn to_new_history(record: &Record) -> Option<Self> {
+        let other_member = record.other_member.clone().map(Self::OtherMember);
+        other_member.or_else(|| record.irreplaceable.clone().map(Self::Irreplaceable))
+    }
+
     /// Returns an error that ends the Job, unless the obstacle may pass by itself.
     pub(super) fn into_error(self, settings: &Settings) -> anyhow::Error {
         match self {

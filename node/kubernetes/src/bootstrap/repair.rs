@@ -65,7 +65,7 @@ pub(super) async fn attempt(settings: &Settings, store: &Store, has_warned: &mut
             "all volumes were lost; the history is restored from the archive".to_owned()
         }
         Repair::Begin(pod) => {
-            fleet.begin(pod).await?;
+            fleet.begin(pod, Some(&record)).await?;
             "all volumes were lost; a new history has begun, to which the controller publishes its routes"
                 .to_owned()
         }
@@ -120,10 +120,8 @@ fn decide<'p>(settings: &Settings, record: &Record, pods: &'p [Pod]) -> Result<R
         Err(Obstacle::AwaitsRestore)
     } else if settings.has_archive {
         Ok(Repair::Restore(&best.name))
-    } else if let Some(path) = &record.irreplaceable {
-        Err(Obstacle::Irreplaceable(path.clone()))
     } else {
-        Ok(Repair::Begin(&best.name))
+        Obstacle::to_new_history(record).map_or(Ok(Repair::Begin(&best.name)), Err)
     }
 }
 
