@@ -132,7 +132,7 @@ enum Command {
     Evidence(evidence::EvidenceCommand),
     /// Show how a node delivers events, or send a test event
     Webhooks(webhooks::WebhooksOptions),
-    /// Write an archive for a bug report, without secrets or requests; exit 1 if it lacks something
+    /// Write a tar file for a bug report, without secrets or requests; exit 1 if it lacks something
     Debug(debug::DebugOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
