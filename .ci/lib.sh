@@ -69,6 +69,13 @@ run_ignored_tests() { # SUITE [FILTER]
     "${test[@]}" -- --ignored --nocapture ${TEST_THREADS:+"--test-threads=$TEST_THREADS"} --exact "${names[@]}"
 }
 
+run_unit_tests() { # FILTER
+    local test=(cargo test --locked --workspace --lib)
+    quietly "${test[@]}" --no-run
+    end_of_preparation
+    at_least_one_test "${test[@]}" -- "$1"
+}
+
 run_simulator_tests() { # TEST-PROGRAM ARGUMENT...
     local test=(cargo test --locked --workspace --profile simulation --test "$1")
     quietly "${test[@]}" --no-run

@@ -54,7 +54,10 @@ pub struct Replica {
     payloads: Payloads,
     election: Election,
     rounds: Rounds,
+    /// The large entries that are on the way to each voter.
     flights: BTreeMap<NodeId, Flight>,
+    /// The entries that were last sent to each voter because its reply lacked them.
+    repetitions: BTreeMap<NodeId, Flight>,
     /// The latest time that the caller has passed.
     now: Moment,
     /// When an election or a heartbeat is due.
@@ -86,6 +89,7 @@ impl Replica {
             election: Election::new(vote, seed, now),
             rounds: Rounds::new(now),
             flights: BTreeMap::new(),
+            repetitions: BTreeMap::new(),
             now,
             timer: now,
             durability: Durability::of(saved),

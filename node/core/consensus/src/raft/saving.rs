@@ -17,6 +17,8 @@ pub(super) struct Durability {
     saving: Option<(Extent, Moment)>,
     /// The term and round of the last reply that named the end of the saved log instead of that in memory.
     provisional_reply: Option<(u64, u64)>,
+    /// The index up to which this voter has committed while it needed no other.
+    committed_alone: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +31,12 @@ struct Extent {
 impl Durability {
     pub(super) fn of(log: &SavedLog) -> Self {
         let index = log.snapshot.position.index + log.entries.len() as u64;
-        Self { saved: Extent { ballot: log.ballot, index }, saving: None, provisional_reply: None }
+        Self {
+            saved: Extent { ballot: log.ballot, index },
+            saving: None,
+            provisional_reply: None,
+            committed_alone: 0,
+        }
     }
 
     /// Records that the entries after `index` have changed in memory.
@@ -115,12 +122,19 @@ impl Replica {
     /// Returns the position of the last entry that is known to be committed.
     pub fn committed(&self) -> Position {
         let committed = self.committed_in_memory();
-        // Other voters only confirm what a leader has saved, but the only voter commits as it appends.
-        if !is_majority(self.node.config(), |voter| voter == self.node.id()) {
+        if self.durability.committed_alone <= self.durability.saved.index {
             return committed;
         }
         let index = committed.index.min(self.durability.saved.index).max(self.payloads.returned());
         self.position_at(index).unwrap_or_default()
+    }
+
+    /// Other voters only confirm what a leader has saved, but the only voter commits as it appends. Such entries
+    /// must wait for its disk, even if further voters are added meanwhile.
+    pub(super) fn record_commits_made_alone(&mut self) {
+        if is_majority(self.node.config(), |voter| voter == self.node.id()) {
+            self.durability.committed_alone = self.node.commit_index().get();
+        }
     }
 
     pub(super) fn is_ballot_saved(&self) -> bool {

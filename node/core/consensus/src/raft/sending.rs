@@ -6,12 +6,12 @@ use graticule_node_atomics::Moment;
 use noraft::{Action, LogEntries, Message, NodeId};
 
 use super::message::{MESSAGE_ENTRIES_MAX, MESSAGE_PAYLOAD_BYTES};
-use super::{AppendCall, LogEntry, Replica, VoterMessage};
+use super::{AppendCall, HEARTBEAT_INTERVAL, LogEntry, Replica, VoterMessage};
 
-/// Large entries that are on the way to a voter: those after index `from` up to `to`.
+/// Entries that are on the way to a voter: those after index `from` up to `to`.
 ///
 /// `noraft` sends them again with every reply that does not confirm them. On a slow connection, this would
-/// delay them further.
+/// delay large entries further. Each repetition also gets a reply, so while the log grows, repetitions would pile up.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Flight {
     from: u64,
@@ -26,6 +26,11 @@ impl Flight {
     fn admits(self, previous: u64, now: Moment) -> bool {
         now >= self.until || previous < self.from || previous == self.to
     }
+
+    /// Returns whether the entry after index `previous` is on the way.
+    fn contains_next(self, previous: u64, now: Moment) -> bool {
+        now < self.until && (self.from..self.to).contains(&previous)
+    }
 }
 
 impl Replica {
@@ -34,14 +39,14 @@ impl Replica {
     pub(super) fn execute_actions(&mut self, round: u64) {
         self.payloads.set_last(self.node.log().last_position().index.get());
         self.follow_leadership();
+        self.record_commits_made_alone();
         for action in std::mem::take(self.node.actions_mut()) {
             match action {
                 Action::SetElectionTimeout => self.reset_timer(),
                 Action::SaveCurrentTerm | Action::SaveVotedFor => self.is_ballot_unsaved = true,
                 Action::AppendLogEntries(entries) => self.payloads.mark_unsaved(first_index(&entries)),
                 Action::BroadcastMessage(message) => self.broadcast(&message, round),
-                Action::SendMessage(to, message) if self.is_on_the_way(to, &message) => (),
-                Action::SendMessage(to, message) => self.send(to, &message, round),
+                Action::SendMessage(to, message) => self.respond(to, &message, round),
                 Action::InstallSnapshot(to) => drop(self.snapshots.insert(to.into())),
             }
         }
@@ -57,15 +62,29 @@ impl Replica {
         if self.node.role().is_leader() {
             if self.election.leader(term) != Some(id) {
                 self.flights.clear();
+                self.repetitions.clear();
             }
             self.election.record_leader(id, term, self.now);
         }
     }
 
-    /// Returns whether the entries of `message` should not be sent now. Without them, it is useless.
-    fn is_on_the_way(&self, to: NodeId, message: &Message) -> bool {
-        let Message::AppendEntriesCall { entries, .. } = message else { return false };
-        !entries.is_empty() && !self.admits(to, entries)
+    /// Sends the response to a message, unless it repeats entries that are on the way.
+    fn respond(&mut self, to: NodeId, message: &Message, round: u64) {
+        let entries = match message {
+            Message::AppendEntriesCall { entries, .. } if !entries.is_empty() => entries,
+            _ => return self.send(to, message, round),
+        };
+        let from = entries.prev_position().index.get();
+        let is_repeated = self.repetitions.get(&to).is_some_and(|last| last.contains_next(from, self.now));
+        if is_repeated || !self.admits(to, entries) {
+            return;
+        }
+        self.send(to, message, round);
+        // The message may have had no room for all entries.
+        if let Some((_, VoterMessage::AppendCall(call))) = self.messages.last() {
+            let until = self.now + HEARTBEAT_INTERVAL;
+            self.repetitions.insert(to, Flight { from, to: call.last().index, until });
+        }
     }
 
     fn admits(&self, to: NodeId, entries: &LogEntries) -> bool {

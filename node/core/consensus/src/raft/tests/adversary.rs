@@ -1,7 +1,7 @@
 //! A randomised adversary: it loses, duplicates and reorders messages, crashes voters between any two steps of
 //! an output, delays their disks, lets their clocks run ahead, compacts logs and changes the voters.
 //!
-//! `GRATICULE_HISTORY_RUNS=1000` makes the test longer.
+//! `GRATICULE_HISTORY_RUNS` sets the number of seeds. The suite `raft-sweep` runs many more than the default.
 
 use std::collections::BTreeMap;
 

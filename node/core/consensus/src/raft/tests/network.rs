@@ -20,7 +20,7 @@ pub(super) struct Network {
     pub(super) save_times: BTreeMap<VoterId, Duration>,
     /// The saves in progress, with the times at which they end.
     saving: BTreeMap<VoterId, (Moment, Save)>,
-    latency: Duration,
+    pub(super) latency: Duration,
     messages: BTreeMap<(Moment, usize), (VoterId, VoterId, VoterMessage)>,
     sent: usize,
 }

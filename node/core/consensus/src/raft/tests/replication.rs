@@ -42,6 +42,37 @@ fn large_backlog_is_sent_in_parts_and_once() {
 }
 
 #[test]
+fn steady_proposals_are_not_sent_more_and_more_often() {
+    for round_trip in [ROUND_TRIP, 7 * ROUND_TRIP] {
+        let mut network = Network::new(3, ROUND_TRIP);
+        network.latency = round_trip / 2;
+        for _ in 0..400 {
+            propose(&mut network, "a");
+            network.call(1, Replica::begin_round);
+            network.run(Duration::from_millis(25));
+        }
+        network.run(2 * round_trip);
+        assert_eq!(network.committed[&VoterId(1)].len(), 400);
+        let copies = network.payload_bytes / (2 * 400);
+        assert!(copies <= 4, "each voter got each entry {copies} times at a round trip of {round_trip:?}");
+    }
+}
+
+#[test]
+fn lost_entry_is_sent_again_after_the_next_reply() {
+    let mut network = Network::new(2, ROUND_TRIP);
+    for lost in 1..=3 {
+        network.cut_off.insert(VoterId(2));
+        propose(&mut network, "lost");
+        network.run(ROUND_TRIP / 2);
+        network.cut_off.clear();
+        propose(&mut network, "next");
+        let time = network.time_until(|network| network.committed[&VoterId(1)].len() == 2 * lost);
+        assert_eq!(time, 2 * ROUND_TRIP);
+    }
+}
+
+#[test]
 fn voter_that_lacks_removed_entries_needs_a_snapshot() {
     let mut network = Network::new(3, ROUND_TRIP);
     network.cut_off = BTreeSet::from([VoterId(3)]);

@@ -49,6 +49,19 @@ fn only_voter_commits_when_it_has_saved() {
 }
 
 #[test]
+fn only_voter_commits_nothing_unsaved_when_another_gets_a_vote() {
+    let mut network = Network::new(1, Duration::ZERO);
+    network.replicas.insert(VoterId(2), empty(2));
+    network.save_times.insert(VoterId(1), Duration::from_secs(2));
+    propose(&mut network, 1);
+    network.call(1, |replica, _| replica.add_learner(VoterId(2))).unwrap();
+    network.call(1, |replica, _| replica.promote(VoterId(2), None)).unwrap();
+    assert!(network.committed[&VoterId(1)].is_empty());
+    let time = network.time_until(|network| !network.committed[&VoterId(1)].is_empty());
+    assert_eq!(time, Duration::from_secs(2));
+}
+
+#[test]
 fn one_election_suffices_however_slow_the_disks_are() {
     for save_times in [[1_200; 3], [0, 0, 4_000], [0, 4_000, 0], [6_000; 3]] {
         let mut network = network(save_times);
