@@ -1,5 +1,6 @@
 """Hand-backs in each protocol, tokens with a pin, and refusals. Germany and the USA have backends, and Japan only an edge."""
 
+import itertools
 import queue
 import random
 import secrets
@@ -178,18 +179,19 @@ class Pins(Case):
                         self.assertEqual(self.users.take_events(user), [f"{pin} acts"])
 
     def test_records_stay_within_the_pin(self) -> None:
-        homes = {}
-        for edge in self.fleet:
-            self.users.homes[with_token := new_user()] = "de"
-            valid, expired = (self.issuer.token("", region="de", exp=int(time.time()) + life) for life in (3600, -3600))
+        homes, exported = {}, {}
+        for edge, pin in itertools.product(self.fleet, self.nodes):
+            self.users.homes[with_token := new_user()] = pin
+            valid, expired = (self.issuer.token("", region=pin, exp=int(time.time()) + life) for life in (3600, -3600))
             requests = [(user := new_user(), "web", "", 200), (user, "web", "", 200)]
             for user, tenant, token, status in *requests, (with_token, "api", valid, 200), (with_token, "api", expired, 401):
                 trace = secrets.token_hex(16)
                 headers = [("traceparent", f"00-{trace}-0000000000000001-01"), ("cookie", f"token={token}")]
                 self.assertEqual(self.post(edge, user, f"/{trace}", headers=headers, tenant=tenant).status, status)
-                # Another region's edge refuses the expired token itself, and nobody may record that.
-                is_recorded = status == 200 or edge is self.german
-                homes[trace] = [self.nodes[self.users.homes[user]].name] if is_recorded else []
+                home = self.nodes[self.users.homes[user]]
+                homes[trace] = [home.name]
+                # Another region's edge refuses the expired token itself, and forwards its record only for the access log.
+                exported[trace] = homes[trace] if status == 200 or edge is home else []
 
         def places(read: Callable[[Node], bytes]) -> dict[str, list[str]]:
             return {trace: [node.name for node in self.fleet if trace.encode() in read(node)] for trace in homes}
@@ -197,13 +199,17 @@ class Pins(Case):
         def spans(node: Node) -> bytes:
             return b"".join(export for export in self.exports[node] if b"resourceSpans" in export)
 
-        eventually("the spans have arrived", lambda: all(found or not homes[trace] for trace, found in places(spans).items()))
+        def access_log(node: Node) -> bytes:
+            return (node.home / "access.jsonl").read_bytes()
+
+        eventually("the spans have arrived", lambda: all(found or not exported[trace] for trace, found in places(spans).items()))
+        eventually("the refusals have arrived", lambda: all(places(access_log).values()))
         # A node that stops sends all that it still has.
         for node in self.fleet:
             node.stop()
         self.fleet.start()
-        self.assertEqual(places(lambda node: b"".join(self.exports[node])), homes)
-        self.assertEqual(places(lambda node: (node.home / "access.jsonl").read_bytes()), homes)
+        self.assertEqual(places(lambda node: b"".join(self.exports[node])), exported)
+        self.assertEqual(places(access_log), homes)
 
     def test_loop_is_refused(self) -> None:
         events = ["de hands back", "us hands back", "de hands back"]
