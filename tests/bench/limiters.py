@@ -26,6 +26,7 @@ REGIONS = ("a", "b", "c")
 PERIOD_SECONDS = {"s": 1, "m": 60, "h": 3_600}
 KEY_HEADER, KEY_FORMAT = "x-api-key", "key-%012d"
 ADMITTED, REJECTED = 200, 429
+MONTHLY_QUOTA = "[budgets.monthly]\nquota = '10000000/month'\n"
 
 
 @dataclass(frozen=True)
@@ -80,23 +81,25 @@ class Node:
         return sum(int(re.search(rf"{field}:\s*(\d+)", status)[1]) for status in statuses) / 1024
 
 
-def graticule(processes, backend, binary, limits, size=3, pools=3, has_history=True, has_plans=False):
+def graticule(processes, backend, binary, limits, size=3, pools=3, has_history=True, has_plans=False, is_billed=False):
     """Starts a fleet whose first `pools` regions have the backend. A limit may be `None`.
 
     A history has three voters, or one in a smaller fleet. With plans, the tenants share a pool instead of having their own.
+    Billed tenants also have a quota and usage records.
     """
     home = Path(tempfile.mkdtemp(prefix="fleet-", dir=processes.directory))
     # A node would wait 10 s for a region without nodes.
     regions = REGIONS[:size]
-    write_documents(home, backend, limits, regions, regions[:pools], has_plans)
+    write_documents(home, backend, limits, regions, regions[:pools], has_plans, MONTHLY_QUOTA if is_billed else "")
     mesh = Mesh(home, "bench", binary, machine.run)
     history = {"history.root": new_signer(home / "root.key", binary)} if has_history else {}
+    usage = {"usage.period": "1h"} if is_billed else {}
     nodes, ports = [], [udp_block(2) for _ in range(size)]
     for number in range(size):
         name, port, admin = f"node-{number}", tcp_port(), tcp_port()
         settings = {"workers": 1, "ingress.http": local(port), "admin.listen": local(admin),
                     "mesh.listen": local(ports[number]), "mesh.advertise": local(ports[number]), "mesh.seeds": local(ports[0])}
-        command = node_command(binary, mesh.init_node(REGIONS[number % 3], name), settings | history)
+        command = node_command(binary, mesh.init_node(REGIONS[number % 3], name), settings | history | usage)
         nodes.append(Node(processes.start(f"{home.name}-{name}", command, set(cores())), port, admin))
     until("all nodes run", lambda: processes.check() or all(node.get("/v1/health") for node in nodes))
     if has_history:
@@ -112,7 +115,7 @@ def graticule(processes, backend, binary, limits, size=3, pools=3, has_history=T
     return nodes
 
 
-def write_documents(home, backend, limits, regions, pool_regions, has_plans):
+def write_documents(home, backend, limits, regions, pool_regions, has_plans, quota):
     pools = lambda table: "".join(f"{table}.{name}.backends = ['{local(backend)}']\n" for name in pool_regions)
     match = lambda tenant: f"match = [{{ path_prefix = '/{tenant}' }}]\nresidency.allow = ['any']\n"
     places = "".join(f"regions.{name} = {{ country = 'DE', latitude = 50, longitude = 8 }}\n" for name in regions)
@@ -121,10 +124,10 @@ def write_documents(home, backend, limits, regions, pool_regions, has_plans):
     if has_plans:
         (home / "plans").mkdir()
         for limit, plan in plans.items():
-            (home / "plans" / f"{plan}.toml").write_text(match("{id}") + "pools = 'app'\n" + budget(limit))
+            (home / "plans" / f"{plan}.toml").write_text(match("{id}") + "pools = 'app'\n" + budget(limit) + quota)
     (home / "tenants").mkdir()
     for tenant, limit in limits.items():
-        body = f"plan = '{plans[limit]}'\n" if has_plans else match(tenant) + pools("pools") + budget(limit)
+        body = f"plan = '{plans[limit]}'\n" if has_plans else match(tenant) + pools("pools") + budget(limit) + quota
         (home / "tenants" / f"{tenant}.toml").write_text(f"version = 1\nid = '{tenant}'\n{body}")
 
 
