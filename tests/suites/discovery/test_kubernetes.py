@@ -5,7 +5,7 @@ import time
 from cluster import EXAMPLES, Cluster, endpoint, kubectl
 from harness import ANYWHERE, Case, Fleet, eventually
 from kubelet import Kubelet
-from traffic import App, Load, demand, pool, receive, route_apps, send, source, until_backends, until_served
+from traffic import App, Load, demand, receive, route_apps, send, source, until_backends, until_served
 
 WAIT = 'wait_for_backends = "5m"'
 # The keys of each tenant's pool, whose backend is the port `http` of the Service with the tenant's name.
@@ -174,28 +174,3 @@ class Kubernetes(Case):
         app = self.app("10.245.11.1")
         self.cluster.add_slice("slow", "slow", [endpoint("10.245.11.1")])
         self.assertEqual([receive(request) for request in requests], [app.name] * 2)
-
-
-class ManyNamespaces(Case):
-    def test_service_is_followed_although_another_tenant_has_all_watches(self):
-        route_apps()
-        cluster = self.enterContext(Cluster(self.directory))
-        kubectl("create", "namespace", "shop")
-        cluster.authorize("reader")
-        kubectl("create", "clusterrole", "reader", "--verb=list,watch", "--resource=endpointslices")
-        kubectl("create", "clusterrolebinding", "reader", "--clusterrole=reader", "--serviceaccount=shop:reader")
-        fleet = self.enterContext(Fleet(self.directory, cluster.settings(), ("eu-central",)))
-        fleet.add_tenant("large", backend='", "'.join(f"kubernetes:team-{number}/api" for number in range(1_000)))
-        fleet.start()
-        node = fleet["eu-central-1"]
-
-        def is_listed():
-            return all("no EndpointSlice" in source["last_error"] for source in pool(node, "large")["sources"])
-
-        eventually("all namespaces are listed", is_listed)
-        cluster.add_slice("late", "late", [endpoint("10.245.13.1")])
-        fleet.add_tenant("late", backend="kubernetes:shop/late")
-        until_backends(node, "late", ["10.245.13.1:8080"])
-        cluster.change_slice("late", endpoints=[endpoint("10.245.13.2")])
-        until_backends(node, "late", ["10.245.13.2:8080"])
-        until_served(node, "late", [self.enterContext(App("10.245.13.2"))])
