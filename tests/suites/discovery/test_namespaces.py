@@ -24,6 +24,7 @@ class ManyNamespaces(Case):
         eventually("all namespaces are listed", is_listed)
         cluster.add_slice("late", "late", [endpoint("10.245.13.1")])
         fleet.add_tenant("late", backend="kubernetes:shop/late")
+        eventually("the tenant is active", lambda: any(pool["tenant"] == "late" for pool in node.get_json("/v1/pools")))
         until_backends(node, "late", ["10.245.13.1:8080"])
         cluster.change_slice("late", endpoints=[endpoint("10.245.13.2")])
         until_backends(node, "late", ["10.245.13.2:8080"])
