@@ -60,7 +60,7 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let conditions = conditions.map(|(name, description)| {
         json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
     });
-    let idempotency_key = (route.method() != Method::GET && route != TenantRoute::FailOver).then(|| {
+    let idempotency_key = (route.method() != Method::GET).then(|| {
         json!({
             "name": "Idempotency-Key",
             "in": "header",
