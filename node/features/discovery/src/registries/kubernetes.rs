@@ -151,7 +151,7 @@ impl Scope {
     fn recover(&self, backoff: &mut Backoff) {
         backoff.reset();
         if self.update(|mirror| mirror.set_error(None)) {
-            tracing::info!(namespace = self.namespace.as_deref(), "watching endpoint slices again");
+            tracing::info!(namespace = self.namespace.as_deref(), "reading endpoint slices again");
         }
     }
 
@@ -161,7 +161,7 @@ impl Scope {
             tracing::warn!(
                 namespace = self.namespace.as_deref(),
                 error = error.as_deref(),
-                "cannot watch endpoint slices; the last endpoints stay in use"
+                "cannot read endpoint slices; the last endpoints stay in use"
             );
         }
     }
