@@ -12,8 +12,10 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 from harness import ANYWHERE, TIMEOUT_S, Process
-from shared import ONLY_EU, CacheCase
+from shared import CacheCase
 
+# Both tenants share the edge's address as their host, so both must be received there.
+STORED_IN_EU = 'residency = { allow = ["set:EU"], receive = "any" }'
 CONTENT = random.Random(1).randbytes(20 << 20)
 # Private objects, and public ones that are fresh or always stale.
 LIFETIMES = [{}, {"CacheControl": "public, max-age=3600"}, {"CacheControl": "public, max-age=0"}]
@@ -23,7 +25,7 @@ class S3(CacheCase):
     @classmethod
     def prepare(cls) -> None:
         # The edge caches for the first tenant, and the serving node for the second.
-        for tenant, residency in ("anywhere", ANYWHERE), ("restricted", ONLY_EU):
+        for tenant, residency in ("anywhere", ANYWHERE), ("restricted", STORED_IN_EU):
             host = f'host = "{cls.edge.address}", path_prefix = "/{tenant}"'
             cls.fleet.add_tenant(tenant, f"cache = true\n{residency}", host, "127.0.0.1:8333")
         identity = {"name": "test", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin"]}
