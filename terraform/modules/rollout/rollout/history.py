@@ -88,8 +88,17 @@ def check_selected(nodes: list[Node], names: set[str]) -> None:
     current = set(state["voters"])
     if not state["automatic_voters"]:
         print(f"warning: an operator has chosen the voters {', '.join(sorted(current))}; to end that, run graticule voter auto")
-    elif current - names or len(current) < 3 <= len(nodes) or any(node.name in state["silent_voters"] for node in nodes):
+        return
+    members = nodes[0].get("/v1/nodes")
+    running = {member["name"] for member in members if member["alive"]}
+    dial_only = {member["name"] for member in members if member["dial_only"]}
+    candidates = [node for node in nodes if node.name not in dial_only]
+    # The leader has no reason to take the vote of a running node, such as one that has joined without Terraform.
+    strangers = current - names
+    if strangers - running or len(current) < 3 <= len(candidates) or any(node.name in state["silent_voters"] for node in nodes):
         raise RolloutError(f"the leader has not finished selecting voters ({', '.join(sorted(current))}); see graticule status")
+    for name in sorted(strangers):
+        print(f"warning: {name} runs and has a vote, but is not among the nodes; if you have removed it, stop or revoke it")
 
 
 def select_voters(regions: dict[str, str], current: Collection[str]) -> set[str]:

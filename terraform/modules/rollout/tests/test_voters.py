@@ -65,9 +65,9 @@ class AutomaticReplacement(unittest.TestCase):
         self.assertEqual(changes("a1 a2 b1", present="a1 a2 a3 b1 c1", swapped="a2 a3"), "add c1, remove a3")
 
 
-def member(state, node_toml="", is_left_to_fleet=False):
+def member(state, node_toml="", is_left_to_fleet=False, known=()):
     node = Mock()
-    node.get.return_value = {"voters": ["a1"], "silent_voters": [], **state}
+    node.get.side_effect = {"/v1/history": {"voters": ["a1"], "silent_voters": [], **state}, "/v1/nodes": known}.get
     node.host.read.return_value = node_toml
     node.host.exists.return_value = is_left_to_fleet
     return node
@@ -97,3 +97,24 @@ class SelectionByTheLeader(unittest.TestCase):
         for nodes, names in [([node] * 3, {"a1"}), ([node], {"b1"})]:
             with self.assertRaisesRegex(RolloutError, "not finished"):
                 check_selected(nodes, names)
+
+    def test_voter_outside_the_fleet_is_waited_for_only_while_it_is_down(self):
+        def check(alive):
+            check_selected([member({"automatic_voters": True}, known=[{"name": "a1", "alive": alive, "dial_only": False}])], {"b1"})
+
+        with patch("builtins.print") as output:
+            check(alive=True)
+        self.assertIn("a1 runs and has a vote", output.call_args.args[0])
+        with self.assertRaisesRegex(RolloutError, "not finished"):
+            check(alive=False)
+
+    def test_dial_only_node_does_not_count_towards_three_voters(self):
+        def check(dial_only):
+            nodes = [member({"automatic_voters": True}, known=[{"name": "c1", "alive": True, "dial_only": dial_only}]) for _ in range(3)]
+            for node, name in zip(nodes, ("a1", "b1", "c1"), strict=True):
+                node.name = name
+            check_selected(nodes, {"a1", "b1", "c1"})
+
+        check(dial_only=True)
+        with self.assertRaisesRegex(RolloutError, "not finished"):
+            check(dial_only=False)
