@@ -216,7 +216,8 @@ class Fleet:
         for region in sorted({node.region for node in nodes if node.host.is_running()}):
             # The region is drained even if the consequences are unknown.
             with suppress(RolloutError):
-                print(f"without {region}: {serving[0].command('drain', region, '--dry-run').strip()}")
+                for consequence in serving[0].command("drain", region, "--dry-run").splitlines():
+                    print(f"{region}: {consequence}")
         for node in nodes:
             print(f"{node.name}: {'draining' if node.host.is_running() else 'stays drained'}, as drained_regions says")
             node.park()

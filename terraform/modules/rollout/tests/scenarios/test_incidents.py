@@ -20,7 +20,7 @@ class Incidents(Scenario):
         self.rollout["drained_regions"] = ["us"]
         self.apply()
         self.rollout["drained_regions"] = ["ap"]
-        self.assertIn("without ap: no node of ap is left", self.apply())
+        self.assertIn("ap: no node of ap is left", self.apply())
         self.assertEqual([self.status(name) for name in self.nodes], [200, 0, 200])
         self.assertIn("second", self.file("us-1", "graticule").read_text())
         self.assertIn("(leader)", self.admin("eu-1", "voter", "list"))
