@@ -75,7 +75,9 @@ class Removal(Scenario):
         self.rollout["unreachable_nodes"] = ["eu-2"]
         self.apply("usage.accept_loss = true")
         self.rollout["usage"] = {"accept_loss": True}
-        self.assertIn("records of eu-3 that were not exported are lost", self.apply())
+        output = self.apply()
+        self.assertIn("records of eu-3 that were not exported are lost", output)
+        self.assertIn("eu-3 runs and has a vote", output)
 
         self.rollout["usage"] = {}
         self.apply()
@@ -88,7 +90,9 @@ class Removal(Scenario):
         archive = subprocess.check_output(["git", "-C", MODULES.parents[1], "archive", RELEASE, "terraform", "node/packaging"])
         subprocess.run(["tar", "-x", "-C", self.work], input=archive, check=True)
         self.modules = adapt_released(self.work / "terraform/modules")
-        self.config["settings"] = "[usage]"
+        # These modules do not read the token that a node makes for itself.
+        self.environment["GRATICULE_TOKEN"] = "token"
+        self.config["settings"] = '[usage]\n[[admin.tokens]]\nname = "a"\nrole = "operator"\nsha256 = "${sha256("token")}"'
         self.apply()
         self.bill("eu-2", 5)
         pid = self.pid("eu-1")
