@@ -92,6 +92,7 @@ impl TenantPlan {
     /// region; a region without addresses gets no pool.
     pub fn document(&self, version: u64, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
         let Self { id, residency, gate, .. } = self;
+        let gate = readmitting(gate, version).unwrap_or_else(|| gate.clone());
         let sharing =
             self.shared_weight.map(|weight| format!("pools = \"{SHARED_POOL}\"\nweight = {weight}\n"));
         let sharing = sharing.unwrap_or_default();
@@ -113,6 +114,20 @@ impl TenantPlan {
         );
         Some(table)
     }
+}
+
+/// Returns top-level `lines` with `readmit` in each consumer with tokens, or `None` if they need none. A scenario means
+/// what it says, so an issuer or claim that an earlier version has removed must not stay revoked.
+fn readmitting(lines: &str, version: u64) -> Option<String> {
+    let replaced = i64::try_from(version).ok().filter(|_| version > FIRST_VERSION)? - 1;
+    let mut keys: toml::Table = lines.parse().ok()?;
+    let consumers = keys.get_mut("consumers")?.as_table_mut()?;
+    let tables = consumers.iter_mut().filter_map(|(_, consumer)| consumer.as_table_mut());
+    for consumer in tables.filter(|consumer| consumer.contains_key("issuer")) {
+        consumer.insert("readmit".to_owned(), replaced.into());
+    }
+    let lines: Vec<_> = keys.iter().map(|(key, value)| format!("{key} = {value}\n")).collect();
+    Some(lines.concat())
 }
 
 /// Returns the table `pools.NAME`, whose health checks ask for `host`, or `None` without backends.
@@ -158,6 +173,19 @@ mod tests {
         assert_eq!(document["match"][0]["host"].as_str(), Some("shop.example"));
         assert_eq!(document["pools"]["us"]["backends"].as_array().unwrap().len(), 3);
         assert!(document["pools"].get("eu").is_none() && document.get("budgets").is_none());
+    }
+
+    #[test]
+    fn later_version_readmits_the_consumers_with_tokens() {
+        let document = tenant(&[
+            "issuers.login.region = 'us'",
+            "tenants.shop.access = 'consumers'",
+            "tenants.shop.consumers.app = { keys = ['one'] }",
+            "tenants.shop.consumers.staff = { issuer = 'login', audience = ['shop'] }",
+        ]);
+        assert_eq!(document["consumers"]["staff"]["readmit"].as_integer(), Some(6));
+        assert!(document["consumers"]["app"].get("readmit").is_none());
+        assert_eq!(document["access"].as_str(), Some("consumers"));
     }
 
     #[test]
